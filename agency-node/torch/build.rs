@@ -1,6 +1,5 @@
-//! Tells the linker where libtorch lies, so that this crate's own tests run without `LD_LIBRARY_PATH`. Not
-//! if `TRIBUTARY_NO_RPATH` is set: packages go to other machines, and whoever starts the program there
-//! finds libtorch.
+//! Sets the rpath to libtorch, so that this crate's tests run without `LD_LIBRARY_PATH`. `TRIBUTARY_NO_RPATH` disables
+//! this for packages, where the parent process locates libtorch on the target machine.
 
 use std::env;
 use std::path::Path;

@@ -9,14 +9,14 @@ use crate::cells::{Cells, Type};
 use crate::dates::{self, Temporal};
 use crate::reader::{Labels, Variable};
 
-/// Names of SAS's own formats for numbers and texts. Any other format that is no date needs a catalog.
+/// Names of SAS's built-in number and text formats. Any other non-date format needs a catalog.
 const SAS_PLAIN_FORMATS: [&str; 24] = [
     "", "$", "$CHAR", "$F", "$HEX", "$UPCASE", "BEST", "BESTD", "COMMA", "COMMAX", "D", "DOLLAR",
     "DOLLARX", "E", "EURO", "EUROX", "F", "HEX", "NEGPAREN", "NUMX", "PERCENT", "PERCENTN", "SSN",
     "Z",
 ];
 
-/// One variable.
+/// The converter for one variable.
 #[derive(Debug)]
 pub(crate) struct Column {
     pub(crate) name: String,
@@ -28,7 +28,7 @@ pub(crate) struct Column {
     missing: Vec<(Value, Value)>,
     /// A SAS format whose labels were not found.
     unknown_format: Option<String>,
-    /// Cells so far that have a label, that lack one, and that are dates outside the calendar.
+    /// Running counts of cells with a label, cells without one, and dates outside the years 1 to 9999.
     labelled: u64,
     unlabelled: u64,
     invalid_dates: u64,
@@ -113,7 +113,7 @@ impl Column {
         }
     }
 
-    /// What the user should know after the last chunk.
+    /// Returns the warnings to show after the last chunk.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let Self { name, labelled, unlabelled, invalid_dates, .. } = self;
         let partial = (*unlabelled > 0).then(|| {

@@ -1,4 +1,4 @@
-//! Dates and times of SAS, Stata and SPSS. They are stored as numbers, and only the display format says what these count.
+//! Dates and times of SAS, Stata and SPSS. They are stored as numbers, and only the display format determines the unit.
 
 use tributary_data::source::signature::StatisticalFormat;
 use tributary_value::calendar::{Civil, DAY};
@@ -34,10 +34,10 @@ const SAS_DATETIMES: &str = "DATETIME DATEAMPM MDYAMPM DTDATE DTMONYY DTWKDATX D
 const SAS_TIMES: &str = "TIME TIMEAMPM TOD HHMM HOUR MMSS NLTIME NLTIMAP B8601LZ B8601TM B8601TZ E8601LZ E8601TM E8601TZ \
                          IS8601LZ IS8601TM IS8601TZ";
 
-/// What the numbers of a column count. Origins are days since 1970-01-01.
+/// The unit and origin of a temporal column. Origins are days since 1970-01-01.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Temporal {
-    /// A date, in units of which a day has `per_day`.
+    /// A date, counted in `per_day` units per day.
     Date { origin: i64, per_day: i64 },
     /// A date and time, in units of `millis` milliseconds.
     Timestamp { origin: i64, millis: i64 },
@@ -50,7 +50,7 @@ pub(crate) enum Temporal {
 }
 
 impl Temporal {
-    /// What a display format counts; `None` for plain numbers.
+    /// Returns the temporal type that a display format implies, or `None` for plain numbers.
     pub(crate) fn from_format(file: StatisticalFormat, format: &str) -> Option<Self> {
         let name = format_name(format);
         let is_in = |list: &str, name: &str| list.split_whitespace().any(|known| known == name);

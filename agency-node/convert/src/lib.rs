@@ -1,8 +1,8 @@
 //! Converts a file of SAS, Stata or SPSS to Parquet or CSV: `agency-node dataset convert` and `simulate convert`.
 //!
-//! pyreadstat parses the file in a child process, so its C code never runs in a daemon. This crate applies value labels, dates
-//! and missing codes. A column's type follows from the file's metadata and a cell's value from that cell, so no row changes how
-//! another is written. Knows no job, no budget and no network.
+//! pyreadstat parses the file in a child process, so its C code never runs in a daemon. This crate applies value
+//! labels, dates and missing codes. A column's type follows from the file's metadata and a cell's value from that cell,
+//! so no row changes how another is written. This crate is independent of jobs, privacy budgets and networking.
 
 mod cells;
 mod column;
@@ -24,7 +24,7 @@ use self::input::Input;
 use self::output::Output;
 use self::reader::{Description, Reader};
 
-/// Why a conversion failed, with the remedy. No output file is left behind.
+/// A conversion error, with its remedy. A failed conversion leaves no output file.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ConvertError(String);
@@ -57,13 +57,13 @@ pub struct Options {
     /// Keep the codes of all columns.
     #[arg(long, conflicts_with_all = ["codes", "catalog"])]
     pub no_labels: bool,
-    /// The encoding of the file's texts, if it declares none or a wrong one: windows-1252.
+    /// The file's text encoding, such as windows-1252, if it declares none or a wrong one.
     #[arg(long, value_name = "NAME")]
     pub encoding: Option<String>,
     /// The file to convert in a zip archive that has several.
     #[arg(long, value_name = "NAME")]
     pub member: Option<String>,
-    /// The Python that has pyreadstat [default: python3 beside this program, or else on the PATH].
+    /// The Python interpreter that has pyreadstat [default: python3 beside this program, or else on the PATH].
     #[arg(long, value_name = "PROGRAM", env = "TRIBUTARY_PYTHON")]
     pub python: Option<PathBuf>,
 }
@@ -114,7 +114,7 @@ pub fn run(options: &Options) -> Result<(), ConvertError> {
     Ok(())
 }
 
-/// A hidden file in the folder of `out` that only its owner can read.
+/// Creates a hidden temporary file, readable only by its owner, in the folder of `out`.
 fn temporary_beside(out: &Path) -> Result<NamedTempFile, ConvertError> {
     let folder = out.parent().filter(|folder| !folder.as_os_str().is_empty());
     let created =
@@ -127,7 +127,7 @@ fn temporary_beside(out: &Path) -> Result<NamedTempFile, ConvertError> {
     })
 }
 
-/// How each variable is converted.
+/// Builds the converter for each variable.
 fn columns(
     description: &Description,
     format: StatisticalFormat,

@@ -1,4 +1,5 @@
-//! Writes the converted table as Parquet or CSV. It gets its name only when it is complete, so a node never reads a part.
+//! Writes the converted table as Parquet or CSV. The file is renamed into place when complete, so a node never reads a
+//! partial table.
 
 use std::error::Error;
 use std::fs::{self, File};
@@ -89,7 +90,7 @@ impl Output {
         }
     }
 
-    /// Gives the file its name. It gets the group and mode of the file that it replaces, or else of `original`.
+    /// Renames the file into place, with the group and mode of the file that it replaces, or else of `original`.
     pub(crate) fn finish(self, original: &Path) -> Result<(), ConvertError> {
         let Self { path, temporary, writer } = self;
         let finish = || -> Result<(), Box<dyn Error>> {
@@ -98,7 +99,7 @@ impl Output {
                 Writer::Csv(mut writer) => writer.flush()?,
             }
             let model = fs::metadata(&path).or_else(|_| fs::metadata(original))?;
-            // Without that group, its permissions would go to another one.
+            // If the group cannot be set, clear the group permissions so that they do not apply to another group.
             let mask = if fchown(temporary.as_file(), None, Some(model.gid())).is_ok() {
                 0o666
             } else {

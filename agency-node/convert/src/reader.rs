@@ -31,7 +31,7 @@ pub(crate) type Labels = Vec<(Value, String)>;
 #[derive(Debug, Deserialize)]
 pub(crate) struct Description {
     pub(crate) variables: Vec<Variable>,
-    /// Transport and portable files do not declare it.
+    /// The declared row count. Transport and portable files have none.
     pub(crate) rows: Option<u64>,
     /// The value labels of a SAS catalog, by format name.
     pub(crate) catalog: BTreeMap<String, Labels>,
@@ -161,11 +161,11 @@ impl Reader {
         self.child.wait().ok()?.code()
     }
 
-    /// Why the output ended early.
+    /// Builds the error for a script whose output ended early.
     fn failure(&mut self) -> ConvertError {
         let code = self.exit_code();
         let mut said = String::new();
-        // Without the script's own words the message still names the file and the remedy.
+        // Even without the script's error output, the message names the file and the remedy.
         _ = self.errors.rewind().and_then(|()| self.errors.read_to_string(&mut said));
         let said = printable(said.lines().last().unwrap_or("it ended without a message"));
         let (path, format) = &self.subject;

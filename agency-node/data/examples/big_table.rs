@@ -5,8 +5,8 @@
 //! ```
 //!
 //! Rows have four numbers, two categories and a label. The largest file takes 2 GB in the system's folder for temporary
-//! files (`TMPDIR`) while it is read. For each size a line says how long it took to read it, to prepare the inputs of a
-//! small sample, to sum the statistics of all records and to find which are held out; and the most memory that the
+//! files (`TMPDIR`) while it is read. For each size a line reports how long it took to read it, to prepare the inputs
+//! of a small sample, to sum the statistics of all records and to find which are held out; and the most memory that the
 //! process has had so far, so sizes should ascend. Nothing is trained.
 
 use std::error::Error;
@@ -22,7 +22,7 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, Transform};
 const KINDS: [&str; 5] = ["red", "green", "blue", "white", "black"];
 const PLACES: [&str; 8] = ["n", "ne", "e", "se", "s", "sw", "w", "nw"];
 
-/// Records of a small sample.
+/// Number of records in the small sample.
 const SAMPLE: usize = 4096;
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -96,7 +96,7 @@ fn write(path: &Path, rows: u64) -> std::io::Result<()> {
     file.flush()
 }
 
-/// A line of this process's memory, MiB; 0 where the system does not say.
+/// Returns a memory statistic of this process in MiB, or 0 if the system does not report it.
 fn memory(field: &str) -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix(field));

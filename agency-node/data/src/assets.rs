@@ -1,7 +1,6 @@
-//! Public files that a job names by their SHA-256: tokenizers and base models.
+//! Lookup of public files (tokenizers and base models) that a job identifies by SHA-256.
 //!
-//! They lie in one folder under any name; what counts is the content. Nothing is ever downloaded. Knows
-//! no format.
+//! The files are in one folder and are matched by content, regardless of name or format. Nothing is ever downloaded.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -10,17 +9,17 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
-/// Where public files lie.
+/// The folder of public files, if one is configured.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Assets(Option<PathBuf>);
 
-/// Why a public file cannot be used.
+/// An error locating or reading a public file.
 #[derive(Debug, thiserror::Error)]
 pub enum AssetError {
-    /// No folder is set.
+    /// No asset folder is configured.
     #[error("the job needs the {what} with SHA-256 {sha256}, and no folder of public files is set")]
     NoFolder {
-        /// What it is.
+        /// The kind of file, such as a tokenizer.
         what: &'static str,
         /// The hash, hex.
         sha256: String,
@@ -28,7 +27,7 @@ pub enum AssetError {
     /// No file of the folder has this content.
     #[error("no file in {folder} is the {what} with SHA-256 {sha256}: put it there")]
     Missing {
-        /// What it is.
+        /// The kind of file, such as a tokenizer.
         what: &'static str,
         /// The hash, hex.
         sha256: String,
@@ -40,28 +39,28 @@ pub enum AssetError {
     Io {
         /// The file or folder.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
 }
 
 impl Assets {
-    /// Files of this folder; nothing is looked at yet.
+    /// Uses the files in `folder`, which is not accessed until the first lookup.
     pub fn new(folder: impl Into<PathBuf>) -> Self {
         Self(Some(folder.into()))
     }
 
-    /// No files at all.
+    /// Returns an empty set of public files.
     pub fn none() -> Self {
         Self(None)
     }
 
-    /// Their folder, if there is one.
+    /// Returns the configured folder, if any.
     pub fn folder(&self) -> Option<&Path> {
         self.0.as_deref()
     }
 
-    /// The file with this SHA-256 (64 hex digits, lower case).
+    /// Finds the file with this SHA-256 (64 lower-case hex digits). `what` describes the file in errors.
     ///
     /// # Errors
     /// [`AssetError`].
@@ -83,14 +82,14 @@ impl Assets {
                 _ => {}
             }
         }
-        // The small ones first: a tokenizer is found without reading the base model.
+        // Hash small files first, so that a tokenizer is found without reading the base model.
         paths.sort();
         let mut unread = None;
         for (_, path) in paths {
             match known_sha256(&path) {
                 Ok(found) if found == sha256 => return Ok(path),
                 Ok(_) => {}
-                // Perhaps another one is it.
+                // Another file may still match.
                 Err(error) => unread = Some(error),
             }
         }
@@ -101,8 +100,8 @@ impl Assets {
     }
 }
 
-/// As [`file_sha256`]; remembered while the file's length and its time of change stay. Reading a base model takes seconds,
-/// and every trainer looks for it.
+/// A cached [`file_sha256`], keyed by path, length and modification time. Hashing a base model takes seconds, and every
+/// trainer looks it up.
 fn known_sha256(path: &Path) -> Result<String, AssetError> {
     static KNOWN: Mutex<BTreeMap<(PathBuf, u64, SystemTime), String>> = Mutex::new(BTreeMap::new());
     let failed = |source| AssetError::Io { path: path.to_owned(), source };

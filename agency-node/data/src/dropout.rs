@@ -1,21 +1,21 @@
-//! Which numbers a network leaves out of a record while it trains (Srivastava et al. 2014).
+//! Deterministic dropout masks (Srivastava et al. 2014).
 //!
-//! As with masked tokens the choice is a function of the record and of the model's parameters: nobody draws a
-//! random number, a record's gradient depends on that record and the parameters alone, a call that is repeated
-//! leaves out the same, and the next round others. Two records that are alike lose the same numbers. Knows no
-//! tensor.
+//! Like token masking, a mask is a function of the record and the model's parameters, with no other randomness. A
+//! record's gradient therefore depends only on that record and the parameters. A repeated call gives the same mask, and
+//! the next round a different one. Identical records get identical masks. This module is independent of any tensor
+//! library.
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
 
 use crate::language::masking::Salt;
 
-/// What all choices for one record follow from.
+/// The seed of all dropout masks for one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Dropout([u64; 4]);
 
 impl Dropout {
-    /// For the record with this row.
+    /// Derives the seed from a record's input row and the round's salt.
     pub fn of(row: &[f32], salt: &Salt) -> Self {
         let mut words = [0; 4];
         let seed = salt.of_row("tributary/dropout/row/v1", row);
@@ -25,18 +25,18 @@ impl Dropout {
         Self(words)
     }
 
-    /// As numbers of which tensors can be made.
+    /// Returns the seed as signed integers, which can be stored in a tensor.
     pub fn words(self) -> [i64; 4] {
         self.0.map(u64::cast_signed)
     }
 
-    /// What [`words`](Self::words) gave.
+    /// The inverse of [`words`](Self::words).
     pub fn of_words(words: [i64; 4]) -> Self {
         Self(words.map(i64::cast_unsigned))
     }
 
-    /// What the numbers that enter step number `step` are multiplied by, without end: 0 for a share of them,
-    /// and for the others what makes up for it.
+    /// Returns an endless sequence of multipliers for the inputs of network step `step`: 0 with probability `rate`, and
+    /// otherwise `1 / (1 - rate)`.
     pub fn factors(self, step: u32, share: f64) -> impl Iterator<Item = f32> {
         let mut seed = [0; 32];
         for (bytes, word) in seed.as_chunks_mut::<8>().0.iter_mut().zip(self.0) {

@@ -1,38 +1,38 @@
-//! Why a table, a row or a mapping is refused. For local eyes: lines and columns depend on the data, and no cell is repeated.
+//! Errors in tables, rows and mappings. They must stay local, because the lines and columns that they name depend on
+//! the data. They never include a cell's value.
 
 use std::path::PathBuf;
 
 use crate::source::row::{Defect, Row};
 
-/// What is wrong with text in another encoding.
+/// The message for text that is not UTF-8.
 pub(crate) const NOT_UTF8: &str = "text that is not UTF-8: save the file as UTF-8, or name its encoding under [file] of \
                                    a mapping (encoding = \"windows-1252\")";
 
-/// What is wrong with a quoted text that never ends.
-pub(crate) const UNCLOSED_QUOTE: &str = "a quotation mark (\") opens a text and nothing closes it: write it twice within \
-                                         quotation marks, or take it out";
+/// The message for a quoted cell that is never closed.
+pub(crate) const UNCLOSED_QUOTE: &str = "a quotation mark (\") is never closed: double it inside a quoted field, or remove it";
 
-/// Where the format of dates is declared. Commands without a mapping replace it with their own advice.
-pub const DATE_ADVICE: &str = "the mapping says how the file writes dates (date = \"DD.MM.YYYY\")";
+/// Advice on declaring the date format. Commands without a mapping replace it with their own advice.
+pub const DATE_ADVICE: &str = "set the file's date format in the mapping (date = \"DD.MM.YYYY\")";
 
-/// Why a table is refused. For local eyes: line numbers depend on the data.
+/// An error reading a table. It must stay local, because line numbers depend on the data.
 #[derive(Debug, thiserror::Error)]
 pub enum DataError {
     /// The file cannot be opened or read.
     #[error("{}{source}", path_prefix(path))]
     Io {
-        /// The file; empty if the reader does not know it.
+        /// The file, or an empty path if it is unknown.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// A database does not answer, or does not take the query.
+    /// The database is unreachable or rejects the query.
     #[error("{0}")]
     Database(String),
     /// No header, or no row below it.
     #[error("the table is empty: it needs a header line and at least one row")]
     Empty,
-    /// The file is not what its format says.
+    /// The file is not valid in its format.
     #[error("malformed table: {0}")]
     Malformed(String),
     /// A file of a folder lacks a column that another file has.
@@ -42,23 +42,22 @@ pub enum DataError {
     PartLacksColumn {
         /// The column.
         column: String,
-        /// A file without it, below the folder.
+        /// A file without the column, relative to the folder.
         lacks: String,
-        /// A file with it, below the folder.
+        /// A file with the column, relative to the folder.
         has: String,
     },
     /// The file cannot be read as it is: it needs a setting or a conversion, is damaged, or exceeds a limit.
     #[error("{0}")]
     Unsupported(String),
-    /// A row has another number of cells than the header.
-    #[error("{}{found} cells, the header has {expected}: take out notes and titles, and put texts that hold the \
-         separator into quotation marks", line_prefix(*.line))]
+    /// A row has a different number of cells from the header.
+    #[error("{}{found} cells, the header has {expected}: remove notes and titles, and quote fields that contain the separator", line_prefix(*.line))]
     Ragged {
         /// Line in the file, 1-based.
         line: u64,
-        /// Cells of the header.
+        /// Number of cells in the header.
         expected: u64,
-        /// Cells of this row.
+        /// Number of cells in this row.
         found: u64,
     },
     /// A row that cannot be read.
@@ -66,15 +65,15 @@ pub enum DataError {
     Unreadable {
         /// Line in the file, 1-based.
         line: u64,
-        /// What it should have been.
+        /// A description of the defect.
         problem: &'static str,
     },
-    /// Something is wrong with a record that is a file of its own.
+    /// A record that is stored as a separate file is invalid.
     #[error("{file:?}: {problem}")]
     Record {
-        /// The file, below the dataset's folder.
+        /// The file, relative to the dataset's folder.
         file: String,
-        /// What is wrong.
+        /// A description of the problem.
         problem: String,
     },
     /// A column of the specification is not in the header.
@@ -85,10 +84,10 @@ pub enum DataError {
         /// The closest column of the header, if any is close.
         nearest: Option<String>,
     },
-    /// A column of the specification is not in the header, and a line below has its name.
+    /// A required column is not in the header, but its name appears on a later line.
     #[error(
-        "the header has no column {column:?}, and line {line} has one: if that is the header, take out what stands \
-         above it"
+        "the header has no column {column:?}, and line {line} has one: if that is the header, remove the lines above \
+         it"
     )]
     HeaderBelow {
         /// The column of the specification.
@@ -96,35 +95,35 @@ pub enum DataError {
         /// Line in the file, 1-based.
         line: u64,
     },
-    /// A column of the specification stands twice in the header.
+    /// A required column appears twice in the header.
     #[error("the header has two columns {column:?}: rename one")]
     AmbiguousColumn {
         /// The column.
         column: String,
     },
-    /// A column is of a type that is not a cell.
+    /// A column has an unsupported type.
     #[error("column {column:?} is {found}")]
     ColumnType {
         /// The column.
         column: String,
-        /// What it is instead.
+        /// A description of the column's type.
         found: String,
     },
     /// A rule of the mapping does not fit the table or the job.
     #[error(transparent)]
     Mapping(#[from] MappingError),
-    /// A label cell is not one of the values.
+    /// A label is not one of the allowed values.
     #[error("{}column {column:?} is {problem}", line_prefix(*.line))]
     Label {
         /// Line in the file, 1-based.
         line: u64,
         /// The label's column.
         column: String,
-        /// What it should have been, from the specification.
+        /// A description of the allowed values, from the specification.
         problem: String,
     },
-    /// A duration cell is not a number from 0.
-    #[error("{}column {column:?} is not a duration: a number from 0 is needed", line_prefix(*.line))]
+    /// A duration is not a non-negative number.
+    #[error("{}column {column:?} is not a duration: expected a non-negative number", line_prefix(*.line))]
     Duration {
         /// Line in the file, 1-based.
         line: u64,
@@ -132,27 +131,27 @@ pub enum DataError {
         column: String,
     },
     /// An exposure cell is not a number above 0.
-    #[error("{}column {column:?} is not an exposure: a number above 0 is needed", line_prefix(*.line))]
+    #[error("{}column {column:?} is not an exposure: expected a positive number", line_prefix(*.line))]
     Exposure {
         /// Line in the file, 1-based.
         line: u64,
         /// The exposures' column.
         column: String,
     },
-    /// No row holds a usable conversation; this is the first that does not.
+    /// No row holds a usable conversation. The fields describe the first unusable row.
     #[error("{}no usable conversation, here or in any other row: {problem}", line_prefix(*.line))]
     Conversation {
         /// Line in the file, 1-based.
         line: u64,
-        /// What is wrong with it.
+        /// The problem with that conversation.
         problem: ConversationError,
     },
-    /// A row does not say whose it is.
+    /// A row has no person identifier.
     #[error("{}column {column:?} is empty, so the row has no person identifier", line_prefix(*.line))]
     Person {
         /// Line in the file, 1-based.
         line: u64,
-        /// The persons' column.
+        /// The person identifier column.
         column: String,
     },
     /// A numeric cell is not a finite number.
@@ -169,43 +168,43 @@ pub enum DataError {
         /// The column.
         column: String,
     },
-    /// A cell is made of a date that cannot be read.
-    #[error("{}column {column:?} is made of a date that cannot be read: {DATE_ADVICE}; leave it empty if missing", line_prefix(*.line))]
+    /// A cell is derived from a date that cannot be parsed.
+    #[error("{}column {column:?} is derived from a date that cannot be read: {DATE_ADVICE}; leave it empty if missing", line_prefix(*.line))]
     Date {
         /// Line in the file, 1-based.
         line: u64,
         /// The column, as the job calls it.
         column: String,
     },
-    /// The bounds of a feature leave no room in floating point.
+    /// The range of a feature's transformed bounds is zero or infinite in floating point.
     #[error("column {column:?}: the bounds are too close or too far apart for this transform")]
     Bounds {
         /// The column.
         column: String,
     },
-    /// The job's tokenizer is not there or does not fit.
+    /// The job's tokenizer is missing or incompatible.
     #[error("tokenizer: {problem}")]
     Tokenizer {
-        /// What is wrong and what to do.
+        /// The problem and its remedy.
         problem: String,
     },
     /// More rows than the rounding-error bound covers.
     #[error(
-        "the table has more than {limit} rows; split it into several datasets. For questions alone, declare more than that \
-         with --declared-records"
+        "the table has more than {limit} rows; split it into several datasets. To use it only for queries, declare \
+         more than that with --declared-records"
     )]
     TooManyRows {
-        /// Most rows that are covered.
+        /// The maximum number of rows.
         limit: usize,
     },
 }
 
 fn suggestion(nearest: &Option<String>) -> String {
-    nearest.as_ref().map(|name| format!("; is {name:?} meant?")).unwrap_or_default()
+    nearest.as_ref().map(|name| format!("; did you mean {name:?}?")).unwrap_or_default()
 }
 
 impl DataError {
-    /// What is wrong with a row as a whole.
+    /// Converts a structural defect of a row to an error.
     pub(crate) fn of_defect(defect: Defect, line: u64) -> Self {
         match defect {
             Defect::Ragged { expected, found } => Self::Ragged { line, expected, found },
@@ -213,23 +212,23 @@ impl DataError {
         }
     }
 
-    /// That a row's text is in an encoding that nobody has named.
+    /// Returns the error for a row that is not UTF-8 and has no declared encoding.
     pub(crate) fn of_foreign_text(line: u64) -> Self {
         Self::Unreadable { line, problem: NOT_UTF8 }
     }
 
-    /// What keeps the cells of a row from being read, if something does.
+    /// Returns the error that makes the row unreadable, if there is one.
     pub fn of_row(row: &Row) -> Option<Self> {
         let defect = row.defect().map(|defect| Self::of_defect(defect, row.line()));
         defect.or_else(|| (!row.is_text()).then(|| Self::of_foreign_text(row.line())))
     }
 
-    /// Whether it is about text in an encoding that nobody has named.
+    /// Returns whether the error is about text that is not UTF-8.
     pub fn is_foreign_text(&self) -> bool {
         matches!(self, Self::Unreadable { problem, .. } if *problem == NOT_UTF8)
     }
 
-    /// Where the row stands that it is about.
+    /// Returns the line of the row that the error refers to.
     pub(crate) fn line(&self) -> Option<u64> {
         match self {
             Self::Ragged { line, .. }
@@ -244,13 +243,13 @@ impl DataError {
     }
 }
 
-/// Why a mapping, or one of its rules, cannot be used. Names the rule and no cell.
+/// An error in a mapping or one of its rules. It names the rule and never includes a cell's value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("mapping: {rule}: {problem}")]
 pub struct MappingError {
     /// The rule, as it is written: `columns.age`.
     pub rule: String,
-    /// What is wrong, and what to do.
+    /// The problem and its remedy.
     pub problem: String,
 }
 
@@ -263,20 +262,21 @@ impl MappingError {
     }
 }
 
-/// How a message names the row that it is about. [`DataError::of_file`] replaces this with the name of a record's file.
+/// Returns the message prefix that identifies a row. [`DataError::of_file`] replaces it with the name of a record's
+/// file.
 pub(crate) fn line_prefix(line: u64) -> String {
     format!("line {line}: ")
 }
 
-/// What a message about a file begins with.
+/// Returns the message prefix that identifies a file.
 fn path_prefix(path: &std::path::Path) -> String {
     if path.as_os_str().is_empty() { String::new() } else { format!("{}: ", path.display()) }
 }
 
-/// Why a cell is no usable conversation.
+/// The reason why a cell is not a usable conversation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ConversationError {
-    /// It is not a list of objects.
+    /// The cell is not a JSON list of objects.
     #[error(
         r#"expected a JSON list of messages, such as [{{"role": "user", "content": "..."}}, ...]"#
     )]
@@ -287,7 +287,7 @@ pub enum ConversationError {
     /// A message has no text, or has parts that are not text.
     #[error("a message has no text as its content; images and tool calls are not supported")]
     NotText,
-    /// There is nothing to learn.
+    /// There is no assistant message to train on.
     #[error("there is no assistant message")]
     NoAnswer,
     /// Too many messages precede the first answer.

@@ -1,28 +1,29 @@
-//! Which records are held out for evaluation: a matter of the record (or its person) alone.
+//! Deterministic train/holdout split, which depends only on the record itself or on its person.
 //!
-//! A number is taken from a record's content, and from how many equal ones stood before it; the smallest numbers
-//! are held out. So adding a record changes the place of no other but of an equal one, which is the same, equal
-//! records are shared out like others, and a person's records stay together. No secret, and no randomness that privacy
-//! rests on.
+//! Each record gets a *split key*: a hash of its content and of the number of identical records before it. Records with
+//! the smallest keys are held out. Adding a record can therefore change only the keys of identical records, which are
+//! interchangeable. Duplicates are split like other records, and a person's records stay together. The split uses no
+//! secret, and privacy does not rely on its randomness.
 //!
-//! A record's content is what the job reads of it, so jobs with other columns, bounds or groups hold out other records, and
-//! one may train on what another holds out. Only jobs that read the same content, or name the same person column, agree: a
-//! smaller share is then part of a larger one. Budget books assume no agreement between jobs.
+//! A record's content is the part that the job reads, so jobs with different columns, bounds or groups hold out
+//! different records, and one job may train on another's holdout set. Only jobs that read the same content, or name the
+//! same person column, agree: a smaller holdout set is then a subset of a larger one. Budget ledgers assume no
+//! agreement between jobs.
 
 use std::collections::HashMap;
 
 use aws_lc_rs::digest::{SHA256, digest};
 
-/// Records whose digests are in memory together.
+/// Target number of records whose digests are in memory at once.
 const PART: usize = 1 << 22;
 
-/// The places of `count` units, where `content` appends what a unit has to a buffer.
+/// Returns the split keys of `count` privacy units. `content` appends a unit's content to a buffer.
 pub(crate) fn places(count: usize, content: impl Fn(usize, &mut Vec<u8>)) -> Vec<u32> {
     places_in(count.div_ceil(PART).clamp(1, 256), count, content)
 }
 
-/// The same in so many parts, at most 256: equal units are in one part, so what is counted of one is not needed for the
-/// next, and memory does not grow with the table.
+/// Computes split keys in `parts` partitions (at most 256). Identical units fall into the same partition, so duplicate
+/// counts can be dropped after each one and memory does not grow with the table.
 fn places_in(parts: usize, count: usize, content: impl Fn(usize, &mut Vec<u8>)) -> Vec<u32> {
     let mut buffer = Vec::new();
     let mut of_units: Vec<u8> = Vec::new();
@@ -48,16 +49,16 @@ fn places_in(parts: usize, count: usize, content: impl Fn(usize, &mut Vec<u8>)) 
     places
 }
 
-/// Draws places.
+/// Assigns split keys, giving each duplicate a different one.
 #[derive(Debug, Default)]
 pub(crate) struct Draw {
-    /// How often each content was seen. Two contents of one digest would be taken for equal, and a record could
-    /// then move another one: hence a hash for which nobody finds such two.
+    /// Occurrences of each content so far. The digest must be collision resistant: after a collision, one record could
+    /// change the key of a different record.
     seen: HashMap<[u8; 16], u32>,
 }
 
 impl Draw {
-    /// The place of a record with this content, as a fraction of 2^32.
+    /// Returns the split key of the next record with this content, as a fraction of 2^32.
     pub(crate) fn place(&mut self, content: &[u8]) -> u32 {
         let mut key = [0; 16];
         key.copy_from_slice(&digest(&SHA256, content).as_ref()[..16]);
@@ -70,13 +71,13 @@ impl Draw {
     }
 }
 
-/// FNV-1a over 64 bits (Fowler, Noll, Vo) with a final mix, as a fraction of 2^32. Jobs of the first version of the
-/// manifest go by it alone, so that all equal records have one place.
+/// 64-bit FNV-1a (Fowler, Noll, Vo) with a final mix, as a fraction of 2^32. Jobs of manifest version 1 use it directly
+/// as the split key, so identical records share a key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ContentHash(u64);
 
 impl ContentHash {
-    /// The place of this content alone.
+    /// Hashes `content`, without regard to duplicates.
     pub(crate) fn of(content: &[u8]) -> u32 {
         let mut place = Self::new();
         place.add(content);
@@ -101,7 +102,7 @@ impl ContentHash {
     }
 }
 
-/// Whether what has this place is held out when `share` of all is.
+/// Returns whether a unit with this split key is held out when the holdout fraction is `share`.
 pub(crate) fn is_held_out(place: u32, share: f64) -> bool {
     f64::from(place) < share * 4_294_967_296.0
 }

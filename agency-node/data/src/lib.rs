@@ -1,8 +1,8 @@
-//! What a dataset is and how it is read: tables of any format, texts and images become labels, inputs and
-//! persons in memory, and what the operator wants to know of them is reported.
+//! Dataset loading: reads tables, texts and images into in-memory labels, features and per-person groups, and produces
+//! local data quality reports.
 //!
-//! Knows the job's types and nothing of trainers, models, networks, protocols, noise or budgets. Errors name lines
-//! and columns and never repeat a cell.
+//! This crate depends on the job's types, and is independent of trainers, models, networking, protocols, noise and
+//! privacy budgets. Errors name lines and columns but never include a cell's value.
 
 pub mod assets;
 pub mod dataset;

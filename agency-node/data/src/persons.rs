@@ -1,7 +1,7 @@
-//! Which records belong to one person.
+//! Grouping of records by person.
 //!
-//! While a table is read, persons are told apart by the exact text of their cell; what stays in
-//! memory are numbers. It knows neither features nor labels, and nothing of it may be sent or logged.
+//! While a table is read, persons are distinguished by the exact text of their identifier. Only indices stay in memory
+//! afterwards. The grouping is independent of features and labels, and must never be sent or logged.
 
 use std::collections::HashMap;
 
@@ -12,9 +12,9 @@ use crate::dataset::pieces::Pieces;
 
 /// The records of each person, grouped. Persons are numbered in the order of their first record.
 pub struct Persons {
-    /// Records, person by person, each person's in file order.
+    /// Record indices, grouped by person and in file order within each group.
     rows: Vec<u32>,
-    /// Where each person's records begin in `rows`, and the end.
+    /// The offset of each person's records in `rows`, followed by the total length.
     starts: Vec<u32>,
 }
 
@@ -29,7 +29,7 @@ impl Persons {
         self.len() == 0
     }
 
-    /// The records of a person, in file order: at least one, at most what the specification allows.
+    /// Returns a person's records in file order: at least one, and at most the specification's limit.
     ///
     /// # Panics
     /// If there is no such person (numbers come from this process's own sampler).
@@ -40,17 +40,17 @@ impl Persons {
 }
 
 impl std::fmt::Debug for Persons {
-    /// Nothing: how many persons there are depends on the records.
+    /// Prints no fields, because even the number of persons is private.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Persons { .. }")
     }
 }
 
-/// Bytes that a person's text takes while a table is read.
+/// Size in bytes of a person's key.
 const NAME: usize = 20;
 
-/// A person's text: as it is after its length if it is short, else so much of its SHA-256 that nobody finds two texts
-/// which would be taken for one.
+/// A fixed-size key for a person identifier: the length and the text itself if it fits, and otherwise a SHA-256 prefix
+/// that is long enough to be collision resistant.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Name([u8; NAME]);
 
@@ -72,30 +72,30 @@ impl Name {
         Self(name)
     }
 
-    /// The same in numbers.
+    /// Returns the key as 64-bit words.
     pub(crate) fn numbers(&self) -> impl Iterator<Item = u64> {
         let number = |bytes: &[u8]| bytes.iter().fold(0, |all, byte| (all << 8) | u64::from(*byte));
         self.0.chunks(8).map(number)
     }
 }
 
-/// Persons of the rows read so far.
+/// Incrementally groups rows by person.
 pub(crate) struct Grouping {
     most: u32,
     numbers: HashMap<Name, u32>,
-    /// Person of each record that is kept.
+    /// The person index of each retained record.
     of_record: Pieces<u32>,
-    /// Records of each person that are kept.
+    /// The number of retained records of each person.
     counts: Vec<u32>,
 }
 
 impl Grouping {
-    /// Keeps at most `most` records of a person.
+    /// Creates a grouping that keeps at most `max_records` records per person.
     pub(crate) fn new(most: u32) -> Self {
         Self { most, numbers: HashMap::new(), of_record: Pieces::new(1), counts: Vec::new() }
     }
 
-    /// Whether the next row is kept; it is the person's own earlier rows alone that decide.
+    /// Returns whether the next row is kept, which depends only on the same person's earlier rows.
     pub(crate) fn admit(&mut self, cell: &[u8]) -> bool {
         let next = self.counts.len() as u32;
         let person = *self.numbers.entry(Name::of(cell)).or_insert(next);
@@ -111,10 +111,10 @@ impl Grouping {
         true
     }
 
-    /// The persons, once every row has been seen.
+    /// Builds the groups after the last row.
     pub(crate) fn finish(self) -> Persons {
         let Self { numbers, of_record, counts: mut left, .. } = self;
-        // The largest part goes before anything new comes.
+        // Free the largest structure before allocating more.
         drop(numbers);
         let mut starts = Vec::with_capacity(left.len() + 1);
         let mut next = 0;
@@ -133,7 +133,7 @@ impl Grouping {
     }
 }
 
-/// Texts of the windows read so far: those of one follow each other.
+/// Incrementally groups token windows by source text. The windows of one text are consecutive.
 #[derive(Default)]
 pub(crate) struct Texts {
     rows: Vec<u32>,
@@ -141,7 +141,7 @@ pub(crate) struct Texts {
 }
 
 impl Texts {
-    /// The next window; whether it goes on with the text of the last one.
+    /// Adds a window. `continues_text` is true if it belongs to the same text as the previous window.
     pub(crate) fn push(&mut self, row: u32, goes_on: bool) {
         if !goes_on || self.starts.is_empty() {
             self.starts.push(self.rows.len() as u32);
@@ -152,7 +152,7 @@ impl Texts {
         }
     }
 
-    /// The texts, once every window has been seen.
+    /// Builds the groups after the last window.
     pub(crate) fn finish(mut self) -> Persons {
         self.starts.push(self.rows.len() as u32);
         Persons { rows: self.rows, starts: self.starts }

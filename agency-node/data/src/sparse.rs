@@ -1,19 +1,19 @@
-//! Rows most of whose values are zeros: only the others are there, with their places.
+//! Compressed sparse rows, which store only the non-zero values and their column indices.
 
-/// Such rows, one after the other.
+/// A sequence of sparse rows.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SparseRows {
     places: Vec<u32>,
     values: Vec<f32>,
-    /// Where the values of each row end.
+    /// The end offset of each row in `values`.
     ends: Vec<usize>,
 }
 
-/// The values of a row that are not zero, and before them their places, in ascending order.
+/// The ascending column indices of a row's non-zero values, and the values themselves.
 pub type SparseRow<'a> = (&'a [u32], &'a [f32]);
 
 impl SparseRows {
-    /// Forgets all rows and keeps the memory.
+    /// Removes all rows and keeps the allocation.
     pub fn clear(&mut self) {
         self.places.clear();
         self.values.clear();
@@ -35,16 +35,16 @@ impl SparseRows {
         self.values.len()
     }
 
-    /// Appends a row of all its values.
+    /// Appends a dense row.
     pub fn push(&mut self, row: &[f32]) {
         self.add(0, row);
         self.end();
     }
 
-    /// Goes on with a row: values from a place on.
+    /// Extends the current row with dense values, starting at column `first`.
     pub(crate) fn add(&mut self, first: usize, values: &[f32]) {
         for (place, value) in (first as u32..).zip(values) {
-            // Minus zero stays what it is.
+            // Comparing bits preserves negative zero.
             if value.to_bits() != 0 {
                 self.places.push(place);
                 self.values.push(*value);
@@ -52,7 +52,7 @@ impl SparseRows {
         }
     }
 
-    /// The same with values of which the zeros are left out already, and whose places begin at `from`.
+    /// Extends the current row with sparse values, shifting their indices so that column `from` becomes column `first`.
     pub(crate) fn add_sparse(
         &mut self,
         first: usize,
@@ -64,12 +64,12 @@ impl SparseRows {
         self.values.extend_from_slice(values);
     }
 
-    /// A row is complete.
+    /// Completes the current row.
     pub(crate) fn end(&mut self) {
         self.ends.push(self.values.len());
     }
 
-    /// A row.
+    /// Returns the row at this index.
     ///
     /// # Panics
     /// If there is no such row.
@@ -79,12 +79,12 @@ impl SparseRows {
         (&self.places[all.clone()], &self.values[all])
     }
 
-    /// Each row.
+    /// Iterates over the rows.
     pub fn rows(&self) -> impl ExactSizeIterator<Item = SparseRow<'_>> {
         (0..self.len()).map(|row| self.row(row))
     }
 
-    /// All values of all rows, which have `width` each, row major.
+    /// Returns all rows as a dense row-major matrix with `width` columns.
     pub fn dense(&self, width: usize) -> Vec<f32> {
         let mut all = vec![0.0; self.len() * width];
         for (row, (places, values)) in all.chunks_exact_mut(width).zip(self.rows()) {
@@ -93,7 +93,7 @@ impl SparseRows {
         all
     }
 
-    /// Gives back memory that growing took in advance.
+    /// Releases unused capacity.
     pub(crate) fn shrink(&mut self) {
         self.places.shrink_to_fit();
         self.values.shrink_to_fit();

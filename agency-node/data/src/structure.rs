@@ -1,6 +1,6 @@
-//! Whether a file is a table at all, before any job says what its columns mean.
+//! Structural validation of a table, independent of any job.
 //!
-//! For the operator who registers a dataset: strict, with line numbers. Knows no specification.
+//! The checks run when a dataset is registered. They are strict, and their errors give line numbers.
 
 use std::path::Path;
 
@@ -9,27 +9,26 @@ use tributary_job::plan::MAX_RECORDS_PER_NODE;
 use crate::error::DataError;
 use crate::source::{self, Reading, Row, Table};
 
-/// Checks that a file has a UTF-8 header, at least one row, no row that cannot be read (of another
-/// length than the header, or no JSON object), and no more than [`MAX_RECORDS_PER_NODE`] rows.
-/// Returns the number of rows.
+/// Checks that a file has a UTF-8 header, at least one row, no unreadable row (one whose length differs from the
+/// header's, or that is not a JSON object), and at most [`MAX_RECORDS_PER_NODE`] rows. Returns the number of rows.
 ///
 /// # Errors
-/// [`DataError`], for local eyes only.
+/// [`DataError`], which must stay local.
 pub fn check_structure(path: &Path) -> Result<u64, DataError> {
     let mut table = source::open(path, Reading::of(path))?;
     check_table(table.as_mut(), 0).map_err(|error| error.of_file(path))
 }
 
-/// As [`check_structure`], of any table; rows that a mapping's filter leaves out do not count. It may have more if
-/// more are `declared`: no job trains on such a dataset, and questions read all rows.
+/// Like [`check_structure`], for any table. Rows that a mapping filters out are not counted. The row limit is lifted if
+/// `declared` exceeds it: such a dataset cannot be trained on, and queries read all its rows.
 ///
 /// # Errors
-/// [`DataError`], for local eyes only.
+/// [`DataError`], which must stay local.
 pub fn check_table(table: &mut dyn Table, declared: u64) -> Result<u64, DataError> {
     rows(table, limit(declared))
 }
 
-/// As [`check_table`], of a table whose rows were all read and counted before.
+/// Like [`check_table`], for a table whose rows have already been read and counted.
 ///
 /// # Errors
 /// As [`check_table`].

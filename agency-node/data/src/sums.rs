@@ -1,18 +1,18 @@
-//! How sums over the units of a dataset are made: in which groups they are added up, and the factor that clips a unit.
+//! Summation order and clipping factor for sums over the privacy units of a dataset.
 //!
-//! The statistics of a dataset are such sums, and whoever computes others from the same records makes them alike, so
-//! that one bound on rounding covers all. Knows numbers and no features.
+//! Dataset statistics and all other sums over the same records use this scheme, so that one rounding-error bound covers
+//! them all.
 
-/// Most rows of one microbatch, whose sum is made before it is added to the total. Tensor libraries get
-/// every microbatch in this shape, padded with rows that contribute exact zeros, so that none of their
-/// kernels ever sees a shape that depends on how many records were drawn.
+/// Maximum rows in a microbatch, which is summed before it is added to the total. Tensor libraries receive every
+/// microbatch in this shape, padded with rows that contribute exact zeros, so that no kernel sees a shape that depends
+/// on the sample size.
 pub const MICROBATCH: usize = 256;
 
-/// Most rows that a node adds up at a time: a whole number of microbatches. The sums of such groups are added
-/// up, so that neither memory nor the chains of additions grow with the table as fast as it does.
+/// Maximum rows that a node sums at a time, a multiple of the microbatch size. The group sums are then added, so that
+/// memory and the length of addition chains grow more slowly than the table.
 pub const GROUP: usize = 16 * MICROBATCH;
 
-/// Most records of one dataset, and of one sum over it.
+/// Maximum number of records in a dataset, and in one sum over it.
 pub const MAX_RECORDS: usize = 1 << 26;
 
 /// Relative amount by which a norm is rounded up before it divides the clip norm. It exceeds the
@@ -20,7 +20,7 @@ pub const MAX_RECORDS: usize = 1 << 26;
 /// plus the roundings of square root, quotient and product.
 pub const NORM_SLACK: f64 = 1e-9;
 
-/// A clip norm that is not usable.
+/// The error for a clip norm outside the supported range.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
 #[error("clip norm {found}: must lie within 1e-30 and 1e30")]
 pub struct ClipNormError {
@@ -40,8 +40,8 @@ pub fn check_clip_norm(clip_norm: f64) -> Result<(), ClipNormError> {
     }
 }
 
-/// The factor `min(1, C / norm)` for a unit whose contribution has this squared L2 norm, C the clip norm,
-/// with the norm rounded up; `None` if it is not finite: the unit must then contribute exact zeros.
+/// Returns the factor `min(1, clip_norm / norm)` for a contribution with this squared L2 norm, rounding the norm up.
+/// Returns `None` if the norm is not finite: the privacy unit must then contribute exact zeros.
 pub fn clip_factor(clip_norm: f64, squared_norm: f64) -> Option<f64> {
     if !squared_norm.is_finite() {
         return None;

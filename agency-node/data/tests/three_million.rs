@@ -46,7 +46,7 @@ fn spec() -> DataSpec {
     )
 }
 
-/// Most memory that this process has had at a time, MiB.
+/// Returns the peak memory of this process in MiB.
 fn peak() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;

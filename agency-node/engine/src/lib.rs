@@ -1,9 +1,9 @@
-//! What an agency node decides, and nothing of how it is carried out.
+//! The decision logic of an agency node, without any I/O.
 //!
-//! [`engine`] takes frames and time, and gives out what is to be kept and what may be sent. [`policy`] and [`book`] bound
-//! what may ever leave, [`consent`] holds the approvals of jobs and studies, `contribution` makes what is sent from records,
-//! and [`audit`] says what was done. It must not know a socket, file, database, runtime or clock: the daemon and
-//! simulations drive the same engine.
+//! [`engine`] consumes frames and the current time, and returns the state to persist and the frames to send. [`policy`]
+//! and [`book`] limit what may leave the agency, [`consent`] holds the approvals of jobs and studies, `contribution`
+//! computes the vector to send from the records, and [`audit`] defines the audit events. This crate must not use
+//! sockets, files, databases, an async runtime or a clock, because the daemon and simulations drive the same engine.
 
 pub mod audit;
 pub mod book;

@@ -30,18 +30,18 @@ use crate::state::lock::{DirLock, LockError};
 use crate::state::storage::{DatasetRow, Storage};
 use crate::trainers::Trainers;
 
-/// Lies beside a state that `backup restore` has restored and not yet settled.
+/// Marker file that exists while `backup restore` is incomplete.
 pub const PENDING: &str = "restore.pending";
 
-/// Where everything lies.
+/// The path of a node's data directory, with access to its files.
 #[derive(Debug, Clone)]
 pub struct DataDir(PathBuf);
 
 impl DataDir {
-    /// A directory that `agency-node enrol` has made.
+    /// Opens a directory that `agency-node enrol` has created.
     ///
     /// # Errors
-    /// If it is not one.
+    /// Fails if the directory has no configuration file.
     pub fn open(path: &Path) -> anyhow::Result<Self> {
         let dir = Self(path.to_owned());
         if !dir.config_file().exists() {
@@ -60,7 +60,7 @@ impl DataDir {
     pub fn create(path: &Path) -> anyhow::Result<Self> {
         let dir = Self(path.to_owned());
         if dir.config_file().exists() {
-            bail!("{} is enrolled already; nothing was changed", path.display());
+            bail!("{} is already enrolled; nothing was changed", path.display());
         }
         make_private(path)?;
         Ok(dir)
@@ -122,7 +122,8 @@ impl DataDir {
         crate::renewal::load(&self.0, config.tls.as_ref())
     }
 
-    /// Stores what the aggregator has given; of a certificate of the agency's own, the authorities alone.
+    /// Stores the credentials from the aggregator. If the agency uses its own certificate, only the CA certificates are
+    /// stored.
     ///
     /// # Errors
     /// From the file system.
@@ -135,28 +136,27 @@ impl DataDir {
         }
     }
 
-    /// The state database, if its budget book is the newest.
+    /// Opens the state database and checks that its budget ledger is up to date.
     ///
     /// # Errors
     /// As [`Storage::open`] and [`Storage::check_anchor`].
     pub async fn storage(&self) -> anyhow::Result<Storage> {
         anyhow::ensure!(
             !self.0.join(PENDING).exists(),
-            "`backup restore` has not come to its end in {}: move node.db away and do it again. If the newest node.db and \
+            "`backup restore` did not finish in {}: move node.db away and do it again. If the newest node.db and \
              book.head are in their place instead, remove {PENDING} there",
             self.0.display()
         );
         let storage = self.storage_as_it_is().await?;
         if let Err(error) = storage.check_anchor().await {
-            // Whoever puts another file in its place finds nothing of this one beside it.
+            // Close the database, so that none of its side files remain if the operator replaces it.
             storage.close().await;
             return Err(error.into());
         }
         Ok(storage)
     }
 
-    /// The state database, whether its budget book is the newest or not: to look at it, or to mend
-    /// it.
+    /// Opens the state database without checking that its budget ledger is up to date, for inspection or repair.
     ///
     /// # Errors
     /// As [`Storage::open`].
@@ -164,7 +164,7 @@ impl DataDir {
         Storage::open(&self.0)
             .await
             .with_context(|| format!("opening the state of {}", self.0.display()))
-            // Without the key nothing is appended to the audit record, and all of it can be read.
+            // Without the signing key, the audit log is read-only.
             .map(|storage| storage.with_signer(self.identity().ok().map(Arc::new)))
     }
 
@@ -181,7 +181,7 @@ impl DataDir {
         Assets::new(self.0.join("assets"))
     }
 
-    /// What trains here.
+    /// Returns this node's trainer configuration.
     pub fn trainers(&self, config: &Config, kind: TrainerKind, policy: &Policy) -> Trainers {
         let program = Program {
             library: Library::Libtorch,
@@ -202,13 +202,13 @@ impl DataDir {
         }
     }
 
-    /// How the engine reads these datasets.
+    /// Returns the engine's readers for these datasets.
     pub fn sources(&self, datasets: &[DatasetRow], salt: &[u8]) -> BTreeMap<String, DatasetSource> {
         let source = |row| source(Watch::of(&self.0, row), row, salt, self.assets());
         datasets.iter().map(source).collect()
     }
 
-    /// What the engine is given.
+    /// Builds the engine's setup.
     ///
     /// # Errors
     /// If key, policy or configuration cannot be used.
@@ -251,7 +251,7 @@ fn source(watch: Watch, row: &DatasetRow, salt: &[u8], assets: Assets) -> (Strin
         formats.check(records);
         let (data, skipped) = read.map_err(|error| problem_of(&path, error))?;
         if skipped.any() {
-            // For this log alone: the counts depend on the records.
+            // The counts depend on the records, so they go only to the local log.
             tracing::warn!(
                 path = %path.display(), %skipped, records = data.len(),
                 "parts of the table are left out; `agency-node dataset check` says where"
@@ -265,9 +265,9 @@ fn source(watch: Watch, row: &DatasetRow, salt: &[u8], assets: Assets) -> (Strin
     (row.name.clone(), DatasetSource { declared_records, load, count, read_analysis, version })
 }
 
-/// Why a job gets nothing from a file, in words that name it.
+/// Converts a read error to a dataset problem whose message names the file.
 fn problem_of(path: &Path, error: DataError) -> DatasetProblem {
-    // These words do already.
+    // An I/O error already names the file.
     let is_named = matches!(error, DataError::Io { .. });
     let named = |text| if is_named { text } else { format!("{}: {text}", path.display()) };
     match DatasetProblem::from(error) {
@@ -288,7 +288,7 @@ fn counter(
         let Counted { sums: counted, is_whole, received } =
             counted.map_err(|error| problem_of(records.path(), error))?;
         if let Some(rows) = received {
-            tracing::debug!(path = %records.path().display(), rows, "from the database for a question");
+            tracing::debug!(path = %records.path().display(), rows, "from the database for a query");
         }
         if is_whole {
             watch.found(counted.rows);
@@ -314,13 +314,13 @@ fn analysis_reader(
     })
 }
 
-/// Logs the rows and cells that a question or analysis could not use as they are.
+/// Logs the rows and cells that a query or analysis could not use as they are.
 fn log_unusable(records: &Records, counted: &QuerySums) {
     if counted.unread > 0 {
-        // For this log alone: the number depends on the records.
+        // The count depends on the records, so it goes only to the local log.
         tracing::warn!(
             path = %records.path().display(), rows = counted.unread,
-            "rows that cannot be read, or belong to nobody, are in no answer"
+            "rows that cannot be read, or have no person identifier, are left out of answers"
         );
     }
     if counted.bad_numbers > 0 {
@@ -332,7 +332,7 @@ fn log_unusable(records: &Records, counted: &QuerySums) {
     for (column, share) in &counted.beyond {
         tracing::warn!(
             path = %records.path().display(), column,
-            "{share} % of the numbers are out of the question's bounds and count as the nearer: is the unit right?"
+            "{share} % of the numbers are outside the query's bounds and are clamped: is the unit right?"
         );
     }
 }

@@ -1,7 +1,8 @@
-//! The agency node: a daemon beside an agency's data.
+//! The agency node: the daemon that runs beside an agency's data.
 //!
-//! [`tributary_engine`] decides, without IO; [`state::storage`] makes its decisions durable; [`session`] carries its
-//! frames over an outbound connection. `commands` and `desk` are what people use, at a terminal and in a browser.
+//! [`tributary_engine`] makes the decisions without I/O, [`state::storage`] persists them, and [`session`] exchanges
+//! frames over an outbound connection. `commands` is the command-line interface, and `desk` is the data steward's web
+//! interface.
 
 pub mod approval;
 pub mod commands;

@@ -1,4 +1,4 @@
-//! The binary `agency-node`: all of it is in the library, which `simulate` has inside, too.
+//! The `agency-node` binary. All its logic is in the library, which `simulate` also embeds.
 
 use std::process::ExitCode;
 

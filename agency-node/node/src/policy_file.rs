@@ -1,5 +1,4 @@
-//! The policy's file: why it cannot be used, and what it said when it was last seen. A change counts from the moment that
-//! it is saved.
+//! Loads the policy file and watches it for changes, which take effect as soon as they are saved.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,7 +20,7 @@ pub fn load(path: &Path) -> Result<Policy, PolicyError> {
     read(path, std::fs::read_to_string(path))
 }
 
-/// The policy in what was read from its file.
+/// Parses the result of reading the policy file.
 fn read(path: &Path, text: io::Result<String>) -> Result<Policy, PolicyError> {
     let wrong = |problem: String| PolicyError(format!("policy {}: {problem}", path.display()));
     match text {
@@ -35,30 +34,30 @@ fn read(path: &Path, text: io::Result<String>) -> Result<Policy, PolicyError> {
     }
 }
 
-/// A policy file that is looked at again and again.
+/// Polls a policy file for changes.
 #[derive(Debug)]
 pub struct SavedPolicy {
     path: PathBuf,
-    /// What it said; `None` if it could not be read.
+    /// The contents at the last poll, or `None` if the file was unreadable.
     seen: Option<String>,
 }
 
 impl SavedPolicy {
-    /// The file as it is now.
+    /// Starts watching from the file's current contents.
     pub fn new(path: PathBuf) -> Self {
         let seen = std::fs::read_to_string(&path).ok();
         Self { path, seen }
     }
 
-    /// Where it is.
+    /// Returns the file's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// What the file says if that is news; `None` while it stays as it is.
+    /// Returns the new policy if the file has changed, and `None` otherwise.
     ///
     /// # Errors
-    /// Why it cannot be used and what to do, once for each change.
+    /// Reports an unusable file with its remedy, once per change.
     pub fn news(&mut self) -> Option<Result<Policy, PolicyError>> {
         let text = std::fs::read_to_string(&self.path);
         let said = text.as_ref().ok();
@@ -98,7 +97,7 @@ mod tests {
         let gone = saved.news().unwrap().unwrap_err().to_string();
         assert!(gone.contains("policy.toml") && gone.contains("policy example"), "{gone}");
         assert!(saved.news().is_none());
-        // The old one, put back, counts again.
+        // Restoring the old policy makes it effective again.
         std::fs::write(&path, EXAMPLE).unwrap();
         assert!(saved.news().unwrap().is_ok());
     }

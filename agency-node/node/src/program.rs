@@ -10,7 +10,7 @@ use tributary_daemon::process;
 use crate::commands::Cli;
 use crate::datasets::records::postgres;
 
-/// Runs it with these arguments, the program's name first.
+/// Runs the program. The first argument is its name.
 // Not generic: all commands would be compiled anew in every program that calls it.
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
     run_matches(&command().get_matches_from(arguments))

@@ -1,8 +1,8 @@
-//! Keeps the node's certificate fresh while a session is open, and learns which authorities to trust.
+//! Renews the node's certificate while a session is open, and updates the trusted certificate authorities.
 //!
-//! A fresh certificate is written beside the old one and put in its place in one step; then the session
-//! is asked to reconnect at the next quiet moment. Where the agency brings certificates of its own
-//! authority, whoever renews them writes the files; here they are only noticed.
+//! A new certificate atomically replaces the old one, and the session is then asked to reconnect when it is idle. If
+//! the agency uses its own certificate authority, an external process renews the files and this module only detects the
+//! change.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -19,21 +19,21 @@ use tributary_transport::{Backoff, ClientOptions, NodeCredentials, TrustDomain};
 use crate::config::{Config, OwnTls};
 use crate::data_dir::DataDir;
 
-/// Longest pause after a failed attempt.
+/// Maximum delay after a failed attempt.
 const LONGEST: Duration = Duration::from_secs(300);
 
-/// Where the authorities lie that the aggregator's certificate may come from.
+/// File with the CA certificates that may issue the aggregator's certificate.
 const CA: &str = "ca.pem";
 
-/// The task that keeps a connection's certificate fresh; it ends with this.
+/// Handle of the task that renews a connection's certificate. Dropping it stops the task.
 pub struct CertificateRenewal {
     task: JoinHandle<()>,
     fresh: watch::Receiver<bool>,
 }
 
 impl CertificateRenewal {
-    /// Looks once, then goes on looking in a task of its own. `used` is what the connection was made
-    /// with. `None` if another certificate is in place already: reconnect.
+    /// Checks once, and then keeps checking in a background task. `used` holds the connection's credentials. Returns
+    /// `None` if a newer certificate is already installed, in which case the caller must reconnect.
     pub async fn start(
         channel: Channel,
         dir: &DataDir,
@@ -42,7 +42,7 @@ impl CertificateRenewal {
     ) -> Option<Self> {
         let used = used.certificate().map(|c| c.serial).unwrap_or_default();
         let check = RenewalCheck { channel, dir: dir.clone(), config: config.clone(), used };
-        // Before the session: also a node whose sessions are refused keeps its certificate.
+        // Check before the session opens, so that a node whose sessions are refused still renews its certificate.
         let mut backoff = check.backoff();
         let Next::Wait(wait) = check.once(&mut backoff).await else { return None };
         let (tell, fresh) = watch::channel(false);
@@ -50,7 +50,7 @@ impl CertificateRenewal {
         Some(Self { task, fresh })
     }
 
-    /// Turns true when a connection with a fresh certificate should take this one's place.
+    /// Becomes true when the node should reconnect with a renewed certificate.
     pub fn fresh(&self) -> watch::Receiver<bool> {
         self.fresh.clone()
     }
@@ -75,7 +75,7 @@ pub fn load(dir: &Path, own: Option<&OwnTls>) -> anyhow::Result<NodeCredentials>
     })
 }
 
-/// What a look needs.
+/// The inputs of a renewal check.
 #[derive(Clone)]
 struct RenewalCheck {
     channel: Channel,
@@ -108,7 +108,7 @@ impl RenewalCheck {
     }
 
     async fn once(&self, backoff: &mut Backoff) -> Next {
-        // In a task of its own: what was issued is stored also if the session ends meanwhile.
+        // Use a separate task, so that an issued certificate is stored even if the session ends.
         let check = self.clone();
         let looked = tokio::spawn(async move {
             step(&check.channel, &check.dir, &check.config, &check.used).await
@@ -130,13 +130,13 @@ impl RenewalCheck {
 }
 
 enum Next {
-    /// Nothing to do for so long.
+    /// Nothing is due for this duration.
     Wait(Duration),
     /// Another certificate is in place.
     Reconnect,
 }
 
-/// Looks once, and renews if it is time.
+/// Checks the certificate and renews it if it is due.
 async fn step(
     channel: &Channel,
     dir: &DataDir,
@@ -146,7 +146,7 @@ async fn step(
     let mut credentials = dir.credentials(config)?;
     if credentials.certificate()?.serial != used {
         credentials.check(&TrustDomain::default()).context("another certificate")?;
-        tracing::info!("another certificate lies in the data directory");
+        tracing::info!("the data directory has a new certificate");
         return Ok(Next::Reconnect);
     }
     let refreshed = refresh(channel.clone(), &credentials).await?;
@@ -162,16 +162,16 @@ async fn step(
     if let Some(ca_pem) = refreshed.ca_pem {
         credentials.ca_pem = ca_pem;
         dir.save_credentials(config, &credentials)?;
-        tracing::info!("the authorities of the federation have changed; taken over");
-        // The aggregator waits to hear it.
+        tracing::info!("the federation's certificate authorities have changed and were updated");
+        // The aggregator waits for this confirmation.
         refresh(channel.clone(), &credentials).await?;
     }
-    // A certificate of one's own authority is looked for, not renewed.
+    // A certificate from the agency's own authority is polled for, not renewed.
     let left = due.duration_since(SystemTime::now()).unwrap_or_default();
     Ok(Next::Wait(if own { Duration::MAX } else { left.max(Duration::from_secs(1)) }))
 }
 
-/// Says that it failed; loudly when not much time is left.
+/// Logs a failed renewal, as an error if the certificate expires soon.
 fn complain(dir: &DataDir, config: &Config, error: &anyhow::Error, retry_in: Duration) {
     let end = dir.credentials(config).ok().and_then(|c| c.not_after().ok());
     let left = end.and_then(|end| end.duration_since(SystemTime::now()).ok()).unwrap_or_default();
@@ -185,8 +185,8 @@ fn complain(dir: &DataDir, config: &Config, error: &anyhow::Error, retry_in: Dur
     } else if left < Duration::from_secs(3 * 24 * 3600) {
         tracing::error!(
             ?retry_in,
-            "the certificate ends at {until} and was not renewed: {error:#}; talk to the people who \
-             run the aggregator before then"
+            "the certificate expires at {until} and was not renewed: {error:#}; contact the aggregator's operator \
+             before then"
         );
     } else {
         tracing::warn!(?retry_in, "the certificate was not renewed: {error:#}");

@@ -1,22 +1,21 @@
-//! Being asked to stop: first a running attempt may come to its end, then the session ends, and if
-//! even that takes too long the process does.
+//! Graceful shutdown. A running attempt may finish first, then the session closes, and if that takes too long the
+//! process exits.
 //!
-//! Nothing is lost either way: what must survive is durable before anything that depends on it is
-//! sent, so an end in the middle of training is no worse than a power cut. It knows signals and time,
-//! no session and no engine.
+//! No state is lost in either case, because it is persisted before anything that depends on it is sent. Stopping during
+//! training is no worse than a power cut. This module handles only signals and time, not the session or the engine.
 
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tributary_daemon::process::StopSignals;
 
-/// After this long a computation that does not come to its end is cut off.
+/// Grace period after which an unfinished computation is cut off.
 const CUT: Duration = Duration::from_secs(5);
 
 /// How urgently this node is to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stop {
-    /// Not at all.
+    /// Keep running.
     No,
     /// As soon as the running attempt is over.
     Drain,
@@ -31,7 +30,7 @@ pub type Stopping = watch::Receiver<Stop>;
 /// `drain`, [`Stop::Now`].
 ///
 /// # Errors
-/// If the operating system lets nobody listen to signals.
+/// Fails if the signal handlers cannot be installed.
 pub fn on_signals(drain: Duration) -> anyhow::Result<Stopping> {
     let (tell, stopping) = watch::channel(Stop::No);
     let mut signals = StopSignals::listen()?;
@@ -45,7 +44,7 @@ pub fn on_signals(drain: Duration) -> anyhow::Result<Stopping> {
         tell.send_replace(Stop::Now);
         tokio::time::sleep(CUT).await;
         tracing::warn!(
-            "a computation was cut off; the node's state is durable, the attempt is lost"
+            "a computation was interrupted; the node's state is durable, but the attempt is lost"
         );
         std::process::exit(0);
     });

@@ -1,6 +1,7 @@
-//! Where a node's trainers come from, and what it says about them.
+//! Creates a node's trainers and describes them to the operator.
 //!
-//! Each job that needs it gets a trainer program of its own, which ends with the job. Knows no libtorch.
+//! A job that needs a trainer program gets its own process, which ends with the job. This module does not link
+//! libtorch.
 
 use std::cell::Cell;
 use std::num::NonZeroUsize;
@@ -21,27 +22,27 @@ use tributary_training::{Compute, TrainerKind, trainers};
 use crate::engine::{MadeTrainer, MakeTrainerError, NewTrainer, TrainerFactory};
 use crate::policy::Policy;
 
-/// File of the data directory in which the daemon notes what its trainer program computes on, and which families, for
+/// File in the data directory in which the daemon records the trainer program's device and model families, for
 /// `status`.
 const NOTE: &str = "trainer.txt";
 
-/// What trains at a node.
+/// A node's trainer configuration.
 #[derive(Debug, Clone)]
 pub struct Trainers {
-    /// What may train.
+    /// The permitted kind of trainer.
     pub kind: TrainerKind,
-    /// What the trainer program is started with.
+    /// The launch settings of the trainer program.
     pub program: Program,
     /// The transformers trainer, if it is not beside this program.
     pub transformers_program: Option<PathBuf>,
-    /// Its processes for one job, if not one for each GPU.
+    /// Number of transformers trainer processes per job. The default is one per GPU.
     pub processes: Option<NonZeroUsize>,
     /// The node's data directory.
     pub data_dir: PathBuf,
 }
 
 impl Trainers {
-    /// Makes the trainer of each job; on a thread of its own where that takes a while.
+    /// Returns the factory that creates each job's trainer, on a separate thread if loading is slow.
     pub fn factory(self) -> TrainerFactory {
         Box::new(move |model, data, policy| {
             let allowed = policy.allowed_model_types().to_vec();
@@ -53,7 +54,7 @@ impl Trainers {
             match thread.spawn(move || own.make(&model, &data, &allowed)) {
                 Ok(thread) => NewTrainer::Awaited(thread),
                 Err(error) => NewTrainer::Made(Err(MakeTrainerError::Factory(format!(
-                    "no thread to load it: {error}"
+                    "cannot start a thread to load the model: {error}"
                 )))),
             }
         })
@@ -112,7 +113,7 @@ impl Trainers {
         }
         let process = Arc::new(Process::new(self.program.clone()));
         let compute = &self.compute();
-        // Images and adapters need it on a CUDA device alone.
+        // Image models and adapters need the trainer program only on a CUDA device.
         let asked = Cell::new(false);
         let trainer = trainers::make(self.kind, (model, data), compute, &assets, || {
             asked.set(true);
@@ -127,22 +128,23 @@ impl Trainers {
         Ok(trainer)
     }
 
-    /// What trainers may use. Without the trainer program nobody can use a device, and this program trains what it can.
+    /// Returns the compute resources for trainers. Without the trainer program no accelerator is usable, so the node
+    /// trains what it can on the CPU.
     pub(crate) fn compute(&self) -> Compute {
         let compute = self.program.compute;
         let is_alone = compute.device == Device::Auto && !self.program.is_installed();
         Compute { device: if is_alone { Device::Cpu } else { compute.device }, ..compute }
     }
 
-    /// Whether a node does not start if its trainer program cannot work: whoever asks for a device should not find out
-    /// in the middle of a job that it is not there. Without the program the node does what it can.
+    /// Returns whether the node must refuse to start if its trainer program does not work. An operator who requests a
+    /// device should not discover during a job that it is missing. If no trainer program is installed, the node starts
+    /// and trains what it can.
     pub fn are_needed(&self) -> bool {
         let Machine { has_libtorch, has_transformers, .. } = self.machine();
         self.program.compute.device == Device::Cuda && (has_libtorch || has_transformers)
     }
 
-    /// What jobs that the policy allows are trained on, in words. Starts the trainer program to see, if one of
-    /// them needs it.
+    /// Describes the devices on which permitted jobs would train, starting the trainer program if any of them needs it.
     ///
     /// # Errors
     /// Why larger models cannot be trained here, and what to do.
@@ -164,7 +166,7 @@ impl Trainers {
         let itself = format!("{threads} thread{}", if threads.get() == 1 { "" } else { "s" });
         let mut families = trainers::families_of_program(self.kind, device);
         families.retain(|family| policy.model_families.iter().any(|allowed| allowed == family));
-        // What an earlier start said may not hold any more.
+        // The record of an earlier start may be outdated.
         let _ = std::fs::remove_file(self.data_dir.join(NOTE));
         let mut used = vec![itself];
         let types = policy.allowed_model_types();
@@ -216,7 +218,7 @@ pub(crate) fn in_words(Running { device, sandbox, .. }: &Running) -> String {
     format!("on {device}, with {sandbox}")
 }
 
-/// Notes what families are computed on, only for people to read. Others of which the same was noted stay.
+/// Records the device of these model families, for display only. Other families on the same device are kept.
 fn note(data_dir: &Path, families: &str, running: &Running) {
     let place = format!("{}: ", in_words(running));
     let known = noted(data_dir).and_then(|known| Some(known.strip_prefix(&place)?.to_owned()));
@@ -231,7 +233,7 @@ fn note(data_dir: &Path, families: &str, running: &Running) {
     let _ = std::fs::write(file, place + &families);
 }
 
-/// What the trainer program last computed on, if it ever ran.
+/// Returns the trainer program's last recorded device, if it has ever run.
 pub fn noted(data_dir: &Path) -> Option<String> {
     std::fs::read_to_string(data_dir.join(NOTE)).ok()
 }

@@ -1,13 +1,12 @@
-//! Times the same batches within the process and through the trainer program, and prints a JSON object: what the
-//! way there and back costs.
+//! Times the same batches within the process and through the trainer program, and prints a JSON object with the
+//! round-trip overhead.
 //!
 //! ```sh
 //! cargo run --release -p tributary-torch --example crossing
 //! ```
 //!
-//! A step is the sum of the clipped gradients of 4096 rows, each a unit, with one thread; each figure is the fastest
-//! of three calls. It needs the program beside it (`cargo build --release -p tributary-torch`), trains nothing and must
-//! not be used for anything but times.
+//! A step is the sum of the clipped gradients of 4096 rows, each a unit, with one thread; each figure is the fastest of
+//! three calls. It needs the program beside it (`cargo build --release -p tributary-torch`), and is a benchmark only.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -42,7 +41,7 @@ fn main() -> Result<(), TrainerError> {
     Ok(())
 }
 
-/// The fastest of three steps, after one that does not count.
+/// The fastest of three steps, after one warm-up step.
 fn seconds(
     trainer: &mut dyn Trainer,
     model: &ModelSpec,

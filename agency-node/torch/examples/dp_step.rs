@@ -5,9 +5,9 @@
 //! ```
 //!
 //! A private step is forward, backward and the sum of clipped gradients over 256 rows, each row a
-//! unit; the other one is forward and backward. Two threads: each with microbatches of its own in a
-//! private step, both in every operation of libtorch in the other one. `cargo xtask bench dp` runs this
-//! beside Opacus. It trains nothing and must not be used for anything but times.
+//! unit; the non-private step is forward and backward. Two threads: each with microbatches of its own in a
+//! private step, both in every operation of libtorch in the non-private step. `cargo xtask bench dp` runs this
+//! beside Opacus. It is a benchmark only.
 
 use std::num::NonZeroUsize;
 use std::time::Instant;
@@ -91,7 +91,7 @@ fn measure(
     Ok(())
 }
 
-/// Milliseconds of each repeat, after two that do not count.
+/// Milliseconds of each repeat, after two warm-up steps.
 fn times(
     repeats: usize,
     mut step: impl FnMut() -> Result<usize, Failure>,

@@ -5,8 +5,8 @@
 //! ```
 //!
 //! A private step is forward, backward and the sum of clipped gradients over the batch, each window a
-//! unit; the other one is forward, backward and the sum. Two threads. `cargo xtask bench train` runs this
-//! beside PyTorch and Opacus. It trains nothing and must not be used for anything but times.
+//! unit; the non-private step is forward, backward and the sum. Two threads. `cargo xtask bench train` runs this
+//! beside PyTorch and Opacus. It is a benchmark only.
 
 use std::num::NonZeroUsize;
 use std::time::Instant;
@@ -68,7 +68,7 @@ fn measure() -> Result<(), TrainerError> {
     Ok(())
 }
 
-/// The middle of so many times in seconds, after one that does not count (it tries the machine, too).
+/// Returns the median duration in seconds, after one warm-up step that also runs the independence probe.
 fn times(
     repeats: usize,
     mut step: impl FnMut() -> Result<usize, TrainerError>,

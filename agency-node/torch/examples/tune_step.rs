@@ -53,7 +53,7 @@ fn measure() -> Result<(), Failure> {
     let values: Vec<f32> = (0..records * width).map(token).collect();
     let labels = vec![0.0; records];
     let rows = Rows::new(&values, width)?;
-    // As nodes ask for texts, each of which is hidden as a whole.
+    // Each text is one privacy unit, as at a node.
     let lengths = vec![1; records];
     let (hidden, batch) = (Batch::with_units(rows, &labels, &lengths)?, Batch::new(rows, &labels)?);
     let mut times = [Vec::new(), Vec::new()];

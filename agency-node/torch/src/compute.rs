@@ -1,6 +1,4 @@
-//! What this process computes with: one choice for all its trainers, made before the first of them.
-//!
-//! Knows no networks.
+//! Process-wide compute settings, which are configured once, before the first trainer is built.
 
 use std::num::NonZeroUsize;
 use std::path::Path;
@@ -13,21 +11,21 @@ use tributary_training::{Compute, TrainerError};
 use crate::NAME;
 use crate::private::Parameters;
 
-/// What was chosen, in libtorch's terms.
+/// The compute settings in libtorch's types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Chosen {
-    /// Threads that compute microbatches side by side; one where another device does the work.
+    /// Number of threads that compute microbatches in parallel; 1 on a GPU.
     pub(crate) threads: usize,
     pub(crate) device: Device,
-    /// What linear maps compute their products in.
+    /// The data type of matrix products in linear layers.
     pub(crate) products: Kind,
-    /// Rows computed at a time, if not as many as the job says.
+    /// Overrides the job's microbatch size.
     pub(crate) microbatch: Option<usize>,
     /// Bytes that the states of all threads but the first may take.
     sums: u64,
 }
 
-/// A device that is there wherever an NVIDIA driver runs and a process may use it.
+/// A device file that exists whenever an NVIDIA driver is available to this process.
 const NVIDIA: &str = "/dev/nvidiactl";
 
 static CHOSEN: Mutex<Chosen> = Mutex::new(Chosen {
@@ -38,12 +36,11 @@ static CHOSEN: Mutex<Chosen> = Mutex::new(Chosen {
     sums: u64::MAX,
 });
 
-/// Chooses for every trainer that this process makes from now on; until then it is one thread on the CPU.
-/// Returns in words what is really used. Fully connected networks and survival models stay on the CPU:
-/// there is nothing in them to wait for.
+/// Configures all trainers that this process builds from now on, and returns a description of the effective settings.
+/// The default is one CPU thread. Fully connected networks and survival models are small, so they stay on the CPU.
 ///
 /// # Errors
-/// A device that is not there.
+/// The requested device is unavailable.
 pub fn configure(compute: &Compute) -> Result<String, TrainerError> {
     let device = match compute.device {
         compute::Device::Cpu => Device::Cpu,
@@ -64,7 +61,7 @@ pub fn configure(compute: &Compute) -> Result<String, TrainerError> {
         Device::Cuda(number) => format!("CUDA device {number}"),
         _ => format!("the CPU, {threads} thread{}", if threads == 1 { "" } else { "s" }),
     };
-    // Where there is a driver somebody expects more than a processor.
+    // With a driver installed, the user expects a GPU, so explain the fallback.
     let place = match (compute.device, device, why_no_cuda()) {
         (compute::Device::Auto, Device::Cpu, (true, why)) => format!("{place} ({why})"),
         _ => place,
@@ -76,10 +73,10 @@ pub fn configure(compute: &Compute) -> Result<String, TrainerError> {
     })
 }
 
-/// Whether there is a driver, and why there is no CUDA device all the same, with what to do.
+/// Returns whether a driver is present, and why CUDA is unavailable, with the remedy.
 fn why_no_cuda() -> (bool, &'static str) {
     let driver = Path::new(NVIDIA).exists();
-    // `has_cuda` asks for a device, too. This one asks for the library alone.
+    // `has_cudart` checks only for the library, whereas `has_cuda` also requires a device.
     (driver, no_cuda(driver, tch::utils::has_cudart()))
 }
 
@@ -99,7 +96,7 @@ fn no_cuda(driver: bool, library: bool) -> &'static str {
     }
 }
 
-/// Lets every trainer use so many threads while `work` has the process to itself.
+/// Runs `work` with every trainer using `threads` threads. Use it when `work` has the process to itself.
 pub fn with_threads<T>(threads: NonZeroUsize, work: impl FnOnce() -> T) -> T {
     let set = |threads: usize| {
         let mut chosen = CHOSEN.lock().unwrap_or_else(PoisonError::into_inner);
@@ -117,21 +114,21 @@ pub(crate) fn chosen() -> Chosen {
 }
 
 impl Chosen {
-    /// Threads where each has a state of so many bytes.
+    /// Returns the number of threads that fit the memory limit if each needs `bytes`.
     pub(crate) fn threads_with(&self, bytes: usize) -> usize {
         let others = self.sums / (bytes as u64).max(1);
         self.threads.min(usize::try_from(others).unwrap_or(usize::MAX).saturating_add(1))
     }
 }
 
-/// No parameters yet, where and as this process computes.
+/// Returns an empty parameter store with the configured device and precision.
 pub(crate) fn parameters() -> Parameters {
     crate::one_thread();
     let Chosen { device, products, .. } = chosen();
     Parameters::blank(Kind::Float).computed(device, products)
 }
 
-/// Whether products of bfloat16 are faster than those of f32, and not slower by far.
+/// Whether the device supports bfloat16 natively. Emulated products are far slower than f32.
 fn has_bfloat16(device: Device) -> bool {
     #[cfg(target_arch = "x86_64")]
     let processor = std::arch::is_x86_feature_detected!("avx512bf16");

@@ -1,12 +1,11 @@
-//! Rows of a batch as a network takes them: some columns of numbers, which rows are broken, and how many
-//! belong together.
+//! A batch as network inputs: numeric columns, flags for invalid (*bad*) rows, and unit lengths.
 //!
-//! Knows nothing of networks, nor of what the numbers mean.
+//! This module is independent of the networks and of the values' meaning.
 
 use tch::{Device, TchError, Tensor};
 use tributary_training::Batch;
 
-/// The target or label of what counts nothing.
+/// The target value that the loss ignores.
 pub(crate) const IGNORED: i64 = -100;
 
 /// The rows of a batch.
@@ -21,11 +20,11 @@ pub struct Inputs {
 #[derive(Debug)]
 struct Column {
     values: Values,
-    /// Values of a row; `None`: one, and the tensor has no second dimension.
+    /// Number of values per row; `None` for a one-dimensional tensor.
     width: Option<usize>,
 }
 
-/// Values, and what is in rows that only fill up.
+/// A column's values. Integer columns also carry the value for padding rows.
 #[derive(Debug)]
 enum Values {
     Whole(Vec<i64>, i64),
@@ -33,36 +32,36 @@ enum Values {
 }
 
 impl Inputs {
-    /// Rows of which those are bad: their units contribute exact zeros.
+    /// Creates inputs with one flag per row. Units that contain a `bad` row contribute exact zeros.
     pub fn new(bad: Vec<bool>) -> Self {
         Self { bad, ..Self::default() }
     }
 
-    /// Together as the batch has them.
+    /// Groups the rows into the units of `batch`.
     pub(crate) fn in_units_of(mut self, batch: &Batch<'_>) -> Self {
         self.units = batch.units().map(|lengths| lengths.iter().map(|n| *n as usize).collect());
         self
     }
 
-    /// Each row as a unit whose gradient is made by itself.
+    /// Makes each row a unit with its own backward pass.
     pub(crate) fn one_by_one(mut self) -> Self {
         self.units = Some(vec![1; self.bad.len()]);
         self
     }
 
-    /// With whole numbers `[rows, width]`; `filler` is in rows that fill up.
+    /// Adds an integer column `[rows, width]`. Padding rows hold `filler`.
     pub fn with_whole(mut self, values: Vec<i64>, width: usize, filler: i64) -> Self {
         self.columns.push(Column { values: Values::Whole(values, filler), width: Some(width) });
         self
     }
 
-    /// With real numbers `[rows, width]`; zeros fill up.
+    /// Adds a float column `[rows, width]`. Padding rows hold zeros.
     pub fn with_real(mut self, values: Vec<f32>, width: usize) -> Self {
         self.columns.push(Column { values: Values::Real(values), width: Some(width) });
         self
     }
 
-    /// With a label for each row, `IGNORED` in those that fill up.
+    /// Adds one label per row. Padding rows hold `IGNORED`.
     pub fn with_labels(mut self, labels: Vec<i64>) -> Self {
         self.columns.push(Column { values: Values::Whole(labels, IGNORED), width: None });
         self
@@ -73,12 +72,12 @@ impl Inputs {
         self.bad.len()
     }
 
-    /// Rows of each unit; `None` if each is one.
+    /// Number of rows in each unit; `None` if each row is its own unit.
     pub(crate) fn units(&self) -> Option<&[usize]> {
         self.units.as_deref()
     }
 
-    /// Whether a row holds what it must not.
+    /// Whether a row is invalid.
     pub(crate) fn is_bad(&self, row: usize) -> bool {
         self.bad.get(row).copied().unwrap_or(true)
     }
@@ -88,7 +87,7 @@ impl Inputs {
         self.bad.contains(&true)
     }
 
-    /// Rows `start..end` as tensors of `rows` rows, one for each column; those beyond count nothing.
+    /// Returns rows `start..end` as one tensor per column, padded to `rows` rows that do not affect the loss.
     ///
     /// # Errors
     /// A failure of libtorch.
@@ -125,8 +124,8 @@ fn filled<T: Copy>(values: &[T], length: usize, filler: T) -> Vec<T> {
     all
 }
 
-/// Value number `i` of a sequence that fills `[0, 1)` evenly and with full mantissas: for rows that are
-/// unlike each other, to try machines with.
+/// Returns element `i` of the golden-ratio sequence, which covers `[0, 1)` evenly with full mantissas. It generates
+/// distinct rows for the independence probe.
 pub(crate) fn spread(i: usize) -> f64 {
     ((i + 1) as f64 * 0.618_033_988_749_894_9).fract()
 }

@@ -1,7 +1,7 @@
-//! What frozen parts of a network make of a record: computed once, then kept in memory.
+//! An in-memory cache of the output of a network's frozen layers for each record.
 //!
-//! It is a function of the record and a public file, so it may outlive a round. Every record is computed by itself: nothing in
-//! it can depend on another one. Beyond a bound it is computed each time. Knows no network.
+//! A value is a function of one record and a public file, so it may outlive a round. Each record is computed separately
+//! and cannot depend on another. Records that do not fit are recomputed on every use.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,8 +24,8 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Shared by the process's trainers that give the same name, which says all that the values depend on but the record; gone
-    /// with the last of them.
+    /// Opens the cache that all trainers with this `name` share. The name must identify everything besides the record
+    /// that the values depend on. The cache is freed with its last user.
     pub(crate) fn of(name: String) -> Self {
         static ALL: Mutex<BTreeMap<String, Weak<Store>>> = Mutex::new(BTreeMap::new());
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
@@ -45,7 +45,7 @@ impl Kept {
         self.writes.store(allowed, Ordering::Relaxed);
     }
 
-    /// What was made of a record, or is made now.
+    /// Returns a record's cached tensors, or computes them with `make`.
     ///
     /// # Errors
     /// As `make`.
@@ -69,7 +69,7 @@ impl Kept {
     }
 }
 
-/// A part of a larger tensor would keep all of that.
+/// Copies a tensor, because a view would keep its whole parent alive.
 fn own_copy(value: &Tensor) -> Result<Tensor, PrivateError> {
     let mut copy = Tensor::f_zeros(value.size(), (value.kind(), value.device()))?;
     copy.f_copy_(value)?;

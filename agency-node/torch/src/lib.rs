@@ -1,7 +1,7 @@
 //! The trainers on libtorch: per-record clipping without per-record gradients.
 //!
 //! The only crate that links libtorch. It computes what `tributary-training` defines, passes the
-//! same conformance suite, and must not know noise, budgets, files or peers. It draws no random
+//! same conformance suite, and must not depend on noise, budgets, files or peers. It draws no random
 //! number.
 
 mod compute;
@@ -32,12 +32,11 @@ use tributary_training::{Batch, CoxTrainer, ReferenceTrainer, Rows, Trainer, Tra
 
 const NAME: &str = "torch";
 
-/// The trainer for a model from `inputs` features to `outputs` logits; a base that the model names is
-/// looked for among the assets.
+/// Builds the trainer for a model with `inputs` features and `outputs` logits. Base models are loaded from `assets`.
 ///
 /// # Errors
 /// A model that does not fit the data or the job's layout, a base that is missing or of another shape, a machine
-/// whose kernels let rows see each other ([`TrainerError::PlaceDependent`]), or a failure of libtorch.
+/// whose kernels do not compute rows independently ([`TrainerError::PlaceDependent`]), or a failure of libtorch.
 pub fn trainer(
     model: &ModelSpec,
     inputs: usize,
@@ -57,7 +56,7 @@ pub fn trainer(
         ModelSpec::Pretrained(model) => {
             Box::new(PretrainedTrainer::of(model, inputs, outputs, assets)?)
         }
-        // These need no tensors.
+        // These families do not need libtorch.
         ModelSpec::Mlp(_) => Box::new(ReferenceTrainer::new(model, inputs, outputs)),
         ModelSpec::Cox(model) => Box::new(CoxTrainer::new(model, inputs)?),
         ModelSpec::Trees(_) | ModelSpec::Transformers(_) | ModelSpec::None => {
@@ -66,7 +65,7 @@ pub fn trainer(
     })
 }
 
-/// A small pass of every kind, in which libtorch reads what it wants to know of this machine.
+/// Runs a small training step, so that libtorch reads its system information before the sandbox blocks file access.
 ///
 /// # Errors
 /// From libtorch.
@@ -87,7 +86,7 @@ fn one_thread() {
     ONE_THREAD.call_once(|| tch::set_num_threads(1));
 }
 
-/// A failure of libtorch, or of what it was given.
+/// Wraps a libtorch or input error as a trainer error.
 fn failed(error: impl ToString) -> TrainerError {
     TrainerError::Backend { trainer: NAME, message: error.to_string() }
 }

@@ -1,7 +1,7 @@
-//! What the trainer program gives up before it sees a record.
+//! The sandbox that the trainer program enters before it receives a record.
 //!
-//! It keeps its socket, memory and threads. Landlock restricts only threads that start later, so files are locked before
-//! any other thread exists. System calls are filtered after the device is opened.
+//! The program keeps its socket, memory and threads. Landlock restricts only threads that start later, so files are
+//! locked before any other thread exists. System calls are filtered after the device is opened.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -37,11 +37,11 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
         let torch = torch.flat_map(|folder| [folder.join("../../nvidia"), folder]);
         let libraries = gpu.readable.iter().cloned().chain(torch);
         let libraries: Vec<_> = libraries.filter_map(|path| path.canonicalize().ok()).collect();
-        // The node's keys lie beside its base models.
+        // The node's keys are in the parent directory of its base models.
         let beside = assets.and_then(Path::parent).and_then(|folder| folder.canonicalize().ok());
         if let Some(folder) = libraries.iter().find(|f| beside.iter().any(|b| b.starts_with(f))) {
             return Err(format!(
-                "the data directory lies in {}, which a trainer on a GPU must read: move it elsewhere",
+                "the data directory is in {}, which a trainer on a GPU must read: move it elsewhere",
                 folder.display()
             ));
         }
@@ -61,14 +61,15 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
             .add_rules(path_beneath_rules(&devices, control))?
             .restrict_self()
     };
-    let status = lock().map_err(|e| format!("the lock on files: {e}"))?.ruleset;
+    let status = lock().map_err(|e| format!("cannot restrict file access: {e}"))?.ruleset;
     Ok(FileLock { is_enforced: status != RulesetStatus::NotEnforced, allows_gpu: gpu.is_some() })
 }
 
-/// Filters the system calls of all threads, including those that a GPU's libraries have started. Returns in words what holds.
+/// Filters the system calls of all threads, including those that a GPU's libraries have started. Returns a description
+/// of the restrictions in effect.
 ///
 /// # Errors
-/// If neither this filter nor the lock on files holds.
+/// If neither this filter nor the file restriction can be enforced.
 pub fn filter_calls(files: &FileLock) -> Result<String, String> {
     filter_calls_with(files, seccompiler::apply_filter_all_threads)
 }
@@ -77,9 +78,9 @@ fn filter_calls_with(
     lock: &FileLock,
     apply: impl Fn(&[seccompiler::sock_filter]) -> Result<(), seccompiler::Error>,
 ) -> Result<String, String> {
-    let calls = filter().map_err(|e| format!("the filter of system calls: {e}"));
+    let calls = filter().map_err(|e| format!("cannot build the system call filter: {e}"));
     let calls = calls
-        .and_then(|filter| apply(&filter).map_err(|e| format!("the filter of system calls: {e}")));
+        .and_then(|filter| apply(&filter).map_err(|e| format!("cannot apply the system call filter: {e}")));
     let files = match (lock.is_enforced, lock.allows_gpu) {
         (true, false) => "no files but base models",
         (true, true) => "no files but base models, libraries and the GPU",
@@ -93,7 +94,7 @@ fn filter_calls_with(
     }
 }
 
-/// The folder of base models, and what links in it point to.
+/// Returns the base model directory and the files that its symbolic links point to.
 fn readable(assets: Option<&Path>) -> Vec<PathBuf> {
     let Some(folder) = assets.filter(|folder| folder.is_dir()) else { return Vec::new() };
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
@@ -107,7 +108,7 @@ fn filter() -> Result<BpfProgram, seccompiler::BackendError> {
     let mut rules: BTreeMap<i64, _> = refused.collect();
     let other = |id| SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Ne, id);
     for call in own_calls {
-        // 0 is this process, too.
+        // Process ID 0 also means this process.
         let conditions = vec![other(0)?, other(u64::from(std::process::id()))?];
         rules.insert(call, vec![SeccompRule::new(conditions)?]);
     }
@@ -125,7 +126,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
     use std::process::Command;
 
-    /// In a thread of its own: the other tests stay free.
+    /// Runs in its own thread, so that other tests are not restricted.
     #[test]
     fn a_locked_thread_opens_base_models_and_nothing_else() {
         let dir = tempfile::tempdir().unwrap();

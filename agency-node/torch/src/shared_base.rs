@@ -7,7 +7,7 @@ use tch::Tensor;
 
 use crate::private::{Parameters, PrivateError};
 
-/// Tensors that are called so, by `read` where they are not there yet.
+/// Returns the tensors cached under `name`, and calls `read` on first use.
 ///
 /// # Errors
 /// As `read`.
@@ -26,7 +26,7 @@ pub(crate) fn tensors(
     Ok(tensors)
 }
 
-/// Sets all parameters from the base with this hash, by `load` where it is not there yet.
+/// Sets all parameters from the base with this hash, and calls `load` on first use.
 ///
 /// # Errors
 /// As `load`.

@@ -1,4 +1,4 @@
-//! Values of tensors as numbers.
+//! Conversion of tensors to vectors.
 
 use tch::{TchError, Tensor};
 

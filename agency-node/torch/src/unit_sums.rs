@@ -1,8 +1,8 @@
 //! A network with its parameters, and sums of gradients over batches of any kind of input.
 //!
-//! A row's bits must not depend on the other rows of its microbatch nor on its place among them. libtorch promises
-//! neither, so this machine is tried once for every network ([`independence`]); where it does not hold, rows are
-//! computed one by one, which makes it true.
+//! A row's bits must not depend on the other rows of its microbatch nor on its place among them. libtorch guarantees
+//! neither, so this machine is probed once for every network ([`independence`]); if the probe fails, rows are computed
+//! one at a time, which guarantees independence.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -31,15 +31,15 @@ pub struct Core<N> {
     shape: Shape,
 }
 
-/// How a network is computed.
+/// Metadata that determines how a network's rows are batched.
 #[derive(Debug)]
 pub struct Shape {
-    /// Names the network in what was tried.
+    /// The key under which the network's probe result is cached.
     pub(crate) name: String,
-    /// Rows computed at a time, as the job has it.
+    /// The job's microbatch size.
     pub(crate) microbatch: u32,
-    /// Values of a row by which the sizes of all tensors can be divided that go through functions like the
-    /// exponential; 0 if none does.
+    /// A common divisor of the per-row sizes of all tensors that pass through transcendental functions such as `exp`; 0
+    /// if there are none.
     pub(crate) positions: usize,
 }
 
@@ -69,7 +69,7 @@ impl<N: Network> Core<N> {
         self.network.cache()
     }
 
-    /// A pass without gradients over whatever `read` takes; it is told where tensors must lie.
+    /// Runs `read` as a forward pass without gradients, and gives it the device for its tensors.
     pub(crate) fn read<T>(
         &self,
         read: impl FnOnce(&N, &mut Tape<'_>, Device) -> Result<T, PrivateError>,
@@ -79,8 +79,8 @@ impl<N: Network> Core<N> {
         no_grad(pass).map_err(crate::failed)
     }
 
-    /// What `read` makes of each row by itself, in order. An evaluation counts what is said about a record, and
-    /// that must not depend on which others are asked about.
+    /// Applies `read` to each row separately, in order. Evaluation rounds require that a record's prediction does not
+    /// depend on other records.
     pub(crate) fn each<T: Send>(
         &self,
         inputs: &Inputs,
@@ -89,7 +89,7 @@ impl<N: Network> Core<N> {
         self.in_groups(inputs, 1, read)
     }
 
-    /// What `read` makes of so many rows at a time, in order; the last group may have fewer.
+    /// Applies `read` to groups of `size` rows, in order. The last group may be smaller.
     pub(crate) fn in_groups<T: Send>(
         &self,
         inputs: &Inputs,
@@ -110,7 +110,7 @@ impl<N: Network> Core<N> {
         Ok(all.into_iter().map(|(_, value)| value).collect())
     }
 
-    /// Sum of the units' gradients, each clipped. `probe` makes rows that are unlike each other.
+    /// Sum of the units' gradients, each clipped. `probe` generates distinct rows for the independence probe.
     pub(crate) fn clipped(
         &self,
         inputs: &Inputs,
@@ -125,7 +125,7 @@ impl<N: Network> Core<N> {
         clipped_sum(&self.network, &self.parameters, inputs, clip_norm, rows).map_err(crate::failed)
     }
 
-    /// Without clipping.
+    /// Returns the sum of the unclipped gradients.
     pub(crate) fn plain(&self, inputs: &Inputs) -> Result<Vec<f64>, TrainerError> {
         let start = || (self.parameters.shared(), vec![0.0; self.parameters.dimension()]);
         let (network, size) = (&self.network, self.microbatch);
@@ -143,7 +143,7 @@ impl<N: Network> Core<N> {
         }
     }
 
-    /// A step along the mean gradient of some rows, where the parameters lie.
+    /// Updates the parameters in place by one step along the mean gradient of `inputs`.
     pub(crate) fn step(&mut self, inputs: &Inputs, learning_rate: f32) -> Result<(), TrainerError> {
         if inputs.any_bad() {
             return Err(TrainerError::NonFinite);
@@ -169,8 +169,8 @@ impl<N: Network> Core<N> {
         no_grad(|| self.parameters.add_scaled(&mut sums, factor)).map_err(crate::failed)
     }
 
-    /// Rows computed at a time where each is a unit: at most what was chosen, or one where this machine's kernels
-    /// would let rows see each other.
+    /// Returns the microbatch size for per-record clipping: at most the configured size, or 1 if this machine's kernels
+    /// do not compute rows independently.
     ///
     /// # Errors
     /// As [`independence`].
@@ -185,15 +185,14 @@ impl<N: Network> Core<N> {
         if let Some(microbatch) = found.get(&name) {
             return Ok(*microbatch);
         }
-        // The last values of a tensor would be rounded otherwise, and only some show it.
+        // A tensor's tail beyond whole SIMD blocks is rounded differently, and the probe may miss that.
         let fits = |many: &usize| (many * self.shape.positions).is_multiple_of(VALUES as usize);
         let microbatch = match (2..=self.microbatch).rev().find(fits) {
             None => 1,
             Some(many) => {
                 let rows = probe()?;
                 let seen = || {
-                    // With the parameters that a job begins with, where adapters are zero, little would be
-                    // seen.
+                    // Adapters start at zero, which would hide most dependence between rows.
                     let parameters = self.parameters.off_zero()?;
                     let rows = rows.tensors(0, rows.len(), rows.len(), parameters.device())?;
                     independence(&self.network, &parameters, &rows, many)

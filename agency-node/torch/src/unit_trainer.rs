@@ -1,7 +1,7 @@
 //! One [`Trainer`] for every family of networks whose units are clipped by [`Core`].
 //!
-//! A [`Family`] says how rows become tensors and how answers are read; what all do alike is here. Parameters
-//! travel from the flat slice at every call, and nothing that is trained survives between calls.
+//! A [`Family`] converts rows to tensors and interprets the outputs; this module has the shared logic. Parameters are
+//! loaded from the flat slice on every call, and no trained state persists between calls.
 
 use std::fmt::Debug;
 
@@ -17,34 +17,34 @@ use crate::private::Network;
 use crate::unit_sums::Core;
 use crate::{NAME, failed};
 
-/// What one family of networks has of its own.
+/// The behaviour that is specific to one family of networks.
 pub trait Family: Debug + Send {
     /// The network.
     type Network: Network + Debug + Send;
 
-    /// Values of a row.
+    /// Number of values per row.
     fn width(&self) -> usize;
 
-    /// Logits.
+    /// Number of outputs.
     fn outputs(&self) -> usize;
 
-    /// Rows to train on with these parameters.
+    /// Converts a batch to training inputs.
     fn inputs(&self, batch: &Batch<'_>, parameters: &[f32]) -> Inputs;
 
-    /// Whether [`Family::inputs`] reads the parameters: what is hidden from a network changes with them.
+    /// Whether [`Family::inputs`] reads the parameters, which seed token masking and dropout.
     fn hides(&self) -> bool {
         false
     }
 
-    /// A few rows that are unlike each other, for a trial of this machine.
+    /// Returns a few distinct rows for the independence probe.
     fn probe_inputs(&self) -> Result<Inputs, TrainerError>;
 
-    /// As [`Trainer::predict`], once parameters are in their place.
+    /// As [`Trainer::predict`], with the parameters already loaded.
     fn predict(&self, _: &Core<Self::Network>, _: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
         Err(TrainerError::Unsupported { trainer: NAME, what: "predict a label" })
     }
 
-    /// As [`Trainer::window_losses`], once parameters are in their place.
+    /// As [`Trainer::window_losses`], with the parameters already loaded.
     fn window_losses(
         &self,
         _: &Core<Self::Network>,
@@ -54,7 +54,7 @@ pub trait Family: Debug + Send {
         Err(TrainerError::Unsupported { trainer: NAME, what })
     }
 
-    /// As [`Trainer::batched_window_losses`], once parameters are in their place.
+    /// As [`Trainer::batched_window_losses`], with the parameters already loaded.
     fn batched_window_losses(
         &self,
         core: &Core<Self::Network>,
@@ -63,9 +63,9 @@ pub trait Family: Debug + Send {
         self.window_losses(core, rows)
     }
 
-    /// As [`Trainer::next_logits`], once parameters are in their place.
+    /// As [`Trainer::next_logits`], with the parameters already loaded.
     fn next_logits(&self, _: &Core<Self::Network>, _: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
-        Err(TrainerError::Unsupported { trainer: NAME, what: "write texts" })
+        Err(TrainerError::Unsupported { trainer: NAME, what: "generate text" })
     }
 
     /// As [`Trainer::window_tokens`].
@@ -73,18 +73,18 @@ pub trait Family: Debug + Send {
         0
     }
 
-    /// As [`Trainer::event_losses`], once parameters are in their place.
+    /// As [`Trainer::event_losses`], with the parameters already loaded.
     fn event_losses(
         &self,
         _: &Core<Self::Network>,
         _: &Batch<'_>,
     ) -> Result<EventLosses, TrainerError> {
-        let what = "measure losses of times to an event";
+        let what = "compute survival losses";
         Err(TrainerError::Unsupported { trainer: NAME, what })
     }
 }
 
-/// Trains networks of one family, on what [`configure`](crate::configure) chose.
+/// Trains networks of one family with the settings from [`configure`](crate::configure).
 #[derive(Debug)]
 pub struct UnitTrainer<F: Family> {
     pub(crate) core: Core<F::Network>,
@@ -92,7 +92,7 @@ pub struct UnitTrainer<F: Family> {
 }
 
 impl<F: Family> UnitTrainer<F> {
-    /// Checks a call and takes its parameters over.
+    /// Validates a call and loads its parameters.
     pub(crate) fn begin(&mut self, parameters: &[f32], rows: Rows<'_>) -> Result<(), TrainerError> {
         check_call(self.dimension(), self.family.width(), parameters, rows)?;
         self.take(parameters)

@@ -1,7 +1,7 @@
-//! Which libtorch was loaded. C++ promises nothing between versions, and a program that was made for another one
-//! would start all the same.
+//! Checks the version of the loaded libtorch. Its C++ ABI is unstable, yet a program built for another version would
+//! still start.
 
-/// The version that `tch` is made for.
+/// The libtorch version that `tch` requires.
 const NEEDED: (u64, u64) = (2, 13);
 
 #[allow(unsafe_code, reason = "tch has no call that says libtorch's version")]
@@ -17,7 +17,7 @@ fn loaded() -> (u64, u64) {
 /// Refuses any other version.
 ///
 /// # Errors
-/// What was found, and what to do.
+/// The version differs. The message gives both versions and the remedy.
 pub fn check() -> Result<(), String> {
     judge(loaded())
 }

@@ -1,8 +1,7 @@
-//! Several microbatches at a time.
+//! Computes microbatches in parallel.
 //!
-//! Threads of libtorch share every single operation and spin while they wait for the next. Here a
-//! thread computes whole microbatches by itself, in order, and adds to a sum of its own. Knows nothing
-//! of networks.
+//! libtorch's own threads split every operation and spin between operations. Here each thread instead computes whole
+//! microbatches, in order, and accumulates its own sum.
 
 use crate::compute::chosen;
 use crate::private::gradient::LEAST_UNITS;
@@ -10,9 +9,9 @@ use crate::private::gradient::LEAST_UNITS;
 /// Bytes per coordinate that a thread keeps: a sum in f64, and the gradients of a few units in f32.
 const STATE: usize = size_of::<f64>() + LEAST_UNITS * size_of::<f32>();
 
-/// Calls `work` with each number below `count` and the state of the thread that it falls to. States are
-/// made here, one a thread and each with sums of so many coordinates, and returned in order. Which numbers share
-/// a state depends on `count` and the threads alone.
+/// Calls `work` for each index below `count`, with the state of the assigned thread, and returns the states in order.
+/// `start` creates one state per thread, and `dimension` sizes it for the memory limit. The assignment depends only on
+/// `count` and the thread count.
 pub(crate) fn fold<S: Send, E: Send>(
     dimension: usize,
     count: usize,
@@ -53,7 +52,7 @@ fn fold_on<S: Send, E: Send>(
     })
 }
 
-/// The sum of vectors of one length, in their order; nothing of none.
+/// Adds vectors of equal length in order. Returns an empty vector if there are none.
 pub(crate) fn total(parts: Vec<Vec<f64>>) -> Vec<f64> {
     let mut parts = parts.into_iter();
     let mut total = parts.next().unwrap_or_default();

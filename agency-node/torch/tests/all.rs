@@ -1,4 +1,4 @@
-//! All integration tests of this crate as one program: each program more is linked by itself.
+//! All integration tests of this crate in one binary, which saves link time.
 
 mod hugging_face;
 mod pretrained;

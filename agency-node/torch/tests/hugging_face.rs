@@ -1,7 +1,7 @@
-//! What we release loads in Hugging Face's transformers and says the same there.
+//! Released models load in Hugging Face's transformers and give the same outputs there.
 //!
-//! Needs a Python with torch and transformers: `cargo xtask check-hf` sets one up and runs this. Else
-//! the test says so and passes, unless `TRIBUTARY_REQUIRE_HF=1` is set.
+//! Needs a Python with torch and transformers: `cargo xtask check-hf` sets one up and runs this. Otherwise the test
+//! prints a note and passes, unless `TRIBUTARY_REQUIRE_HF=1` is set.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -39,7 +39,7 @@ pub(crate) fn python() -> Option<PathBuf> {
     None
 }
 
-/// What the script says about a case.
+/// Runs the Python script on a case and returns its JSON result.
 fn told(python: &Path, kind: &str, folder: &Path, case: &Value) -> Value {
     std::fs::write(folder.join("case.json"), case.to_string()).unwrap();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(SCRIPT);

@@ -1,4 +1,5 @@
-//! Pretrained decoders say here what they say in transformers, with adapters too, which PEFT loads by their folder alone.
+//! Pretrained decoders give the same outputs as in transformers, also with adapters, which PEFT loads from their folder
+//! alone.
 //!
 //! Needs a Python with torch, transformers and peft: see `hugging_face.rs`.
 
@@ -99,7 +100,7 @@ fn pretrained_decoders_say_the_same_in_transformers_and_their_adapters_in_peft()
         }
         let logits = trainer.logits(&parameters, windows).unwrap();
         assert!(difference(&logits, &case["logits"]) > 1e-2, "{name}: the adapters do something");
-        // Token by token, as somebody writes, and then another text.
+        // Feed tokens one at a time, as in generation, and then start another text.
         for length in [1, 2, 3, 4, width - 1, 2] {
             let text = Rows::new(&rows[..length], length).unwrap();
             let next = trainer.next_logits(&parameters, text).unwrap();
@@ -142,8 +143,8 @@ fn pretrained_decoders_say_the_same_in_transformers_and_their_adapters_in_peft()
     }
 }
 
-/// What clipping rests on, without any Python: a record's gradient is the same whoever stands beside it, a text's end and what is
-/// only read are not learned, and a broken record costs itself.
+/// Checks the assumptions of clipping without Python: a record's gradient is independent of other records, padding and
+/// input-only tokens have no loss, and an invalid record affects only itself.
 #[test]
 fn a_record_counts_for_itself_and_only_its_answer_is_learned() {
     let Some(python) = python() else { return };
@@ -180,7 +181,7 @@ fn a_record_counts_for_itself_and_only_its_answer_is_learned() {
     }
     let norm = |sum: &[f64]| sum.iter().map(|v| v * v).sum::<f64>().sqrt();
     assert!(each.iter().all(|sum| (0.0099..=0.01).contains(&norm(sum))), "all of them are clipped");
-    // Nothing to learn, and nothing but padding: no loss, and no error.
+    // A row without targets and a row of only padding give zero loss and no error.
     assert_eq!(norm(&sum(&[row(7, 0, 1), row(0, 0, 1)]).sum), 0.0);
     let mut broken = row(3, 5, 1);
     broken[4] = TOKENS as f32;

@@ -1,4 +1,4 @@
-//! The real trainer program: what it computes, what it gives up, and how others get over its end.
+//! Tests of the real trainer program: its results, its sandbox, and recovery when it exits.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -31,7 +31,7 @@ fn model(side: u32) -> (ModelSpec, usize) {
     (ModelSpec::Cnn(model), (side * side) as usize)
 }
 
-/// Images of noise, and whether each is a one.
+/// Returns noise images with binary labels.
 fn images(count: usize, inputs: usize) -> (Vec<f32>, Vec<f32>) {
     let value = |i: usize| ((i as f32 * 0.618).fract() - 0.5) * 2.0;
     ((0..count * inputs).map(value).collect(), (0..count).map(|i| (i % 2) as f32).collect())
@@ -72,7 +72,7 @@ fn killed_in_the_middle_of_a_call_another_one_gives_the_same_bits() {
     assert_ne!(process.id().unwrap(), first, "it was not killed in the call");
 }
 
-/// A program in whose place a shell says something first.
+/// Returns a shell wrapper that runs `script` before the trainer program.
 fn wrapped(folder: &Path, script: &str) -> PathBuf {
     let path = folder.join("trainer.sh");
     std::fs::write(&path, format!("#!/bin/sh\n{script}\nexec {PROGRAM}\n")).unwrap();
@@ -100,7 +100,7 @@ fn out_of_memory_it_costs_the_call_and_after_two_of_them_the_job() {
     sum(&much).unwrap_err();
     sum(&much).unwrap_err();
     let refused = sum(&little).unwrap_err();
-    assert!(refused.contains("not trained here any more"), "{refused}");
+    assert!(refused.contains("has stopped training the job"), "{refused}");
     assert_eq!(process.id(), None);
 }
 

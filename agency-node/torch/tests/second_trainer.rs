@@ -132,7 +132,7 @@ impl Fixture {
         (model, data)
     }
 
-    /// A job on one of the decoders that the libtorch trainer knows too.
+    /// A job on one of the decoders that the libtorch trainer also supports.
     fn decoder_job(&self, name: &str) -> (ModelSpec, DataSpec) {
         (ModelSpec::Pretrained(on(&self.folder.join(name), &LoraTarget::ALL)), data(Task::Causal))
     }

@@ -1,6 +1,6 @@
-//! Borrowed views of feature rows, labels and units, and the fixed microbatch.
+//! Borrowed views of feature rows, labels and privacy units, and their division into microbatches.
 //!
-//! Knows nothing of files, models or where the rows came from.
+//! This module is independent of models and data sources.
 
 use std::ops::Range;
 
@@ -17,11 +17,11 @@ pub struct Rows<'a> {
     width: usize,
 }
 
-/// Feature rows with one label each: of a binary model 1.0 positive and 0.0 negative, otherwise the
-/// index of the class, or what [`Target`](crate::Target) says. That of a count is two numbers.
+/// Feature rows with one label each. A label is 1.0 or 0.0 for a binary model, and otherwise a class index or the
+/// encoding that [`Target`](crate::Target) describes. A count label has two values.
 ///
-/// A *unit* is whose influence is bounded: a record, or, if the batch says so, some consecutive
-/// records of one person.
+/// A *unit* is a privacy unit, whose gradient is clipped as a whole: one record or, if the batch has unit lengths,
+/// consecutive records of one person.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Batch<'a> {
     rows: Rows<'a>,
@@ -29,7 +29,7 @@ pub struct Batch<'a> {
     units: Option<&'a [u32]>,
 }
 
-/// The microbatches of a batch: whole units, in order, as many as fit.
+/// Iterator over the microbatches of a batch. Each holds as many whole consecutive units as fit.
 #[derive(Debug, Clone)]
 struct Microbatches<'a> {
     rest: Batch<'a>,
@@ -116,7 +116,7 @@ impl<'a> Batch<'a> {
         self.labels
     }
 
-    /// Numbers that the label of one record takes.
+    /// Number of values in one record's label.
     pub fn label_width(&self) -> usize {
         self.labels.len().checked_div(self.len()).unwrap_or(1)
     }
@@ -247,7 +247,7 @@ mod tests {
                 prop_assert_eq!(part.unit_ranges().last().unwrap().end, part.len());
                 prop_assert_eq!(part.rows().values(), part.labels());
             }
-            // What the bound on rounding counts on.
+            // The rounding error bound relies on this property.
             prop_assert!(parts.windows(2).all(|w| w[0].len() + w[1].len() > MICROBATCH));
         }
     }

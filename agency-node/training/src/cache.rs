@@ -1,8 +1,8 @@
-//! A cache of what the frozen part of a network computes from each record, within a limit on memory.
+//! A size-limited cache of the output of a network's frozen layers for each record.
 //!
-//! A value is a function of one record and a public file, so the cache saves time and changes no result. Which records it
-//! holds does change how long a round takes. A node therefore fills it in table order and computes its secret samples with
-//! writes disabled; simulations let every call write.
+//! A value is a function of one record and a public file, so the cache saves time and changes no result. Which records
+//! it holds does change how long a round takes. A node therefore fills it in table order and computes its secret
+//! samples with writes disabled; simulations let every call write.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -15,7 +15,7 @@ use crate::trainer::KEPT_BYTES;
 /// Counters of a trainer's cache. They depend on the records and must not leave the agency.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheStatus {
-    /// Records that it holds. The number falls only if the cache was lost, as when a trainer program restarts.
+    /// Number of cached records. The number falls only if the cache was lost, as when a trainer program restarts.
     pub entries: u64,
     /// How often a record was computed because the cache did not hold it.
     pub misses: u64,
@@ -51,7 +51,7 @@ impl<K, V> RecordCache<K, V> {
         Self { max_bytes, store: Mutex::new(store) }
     }
 
-    /// Its counters.
+    /// Returns the cache's counters.
     pub fn status(&self) -> CacheStatus {
         self.lock().status
     }
@@ -62,8 +62,8 @@ impl<K, V> RecordCache<K, V> {
 }
 
 impl<K: Eq + Hash, V> RecordCache<K, V> {
-    /// What `copy` makes of a record's value; `None` counts as a miss. The caller then computes the value without holding
-    /// the lock, so that other threads can read meanwhile.
+    /// Applies `copy` to a record's cached value; `None` counts as a miss. The caller then computes the value without
+    /// holding the lock, so that other threads can read meanwhile.
     pub fn get<T>(&self, key: &K, copy: impl FnOnce(&V) -> T) -> Option<T> {
         let mut store = self.lock();
         let found = store.values.get(key).map(copy);

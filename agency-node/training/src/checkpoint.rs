@@ -1,7 +1,8 @@
-//! Reads a base model's tensors from safetensors checkpoints, one by one: a file of several gigabytes is never held as a whole.
+//! Reads a base model's tensors from safetensors checkpoints one at a time, so that a large file is never fully in
+//! memory.
 //!
-//! Every tensor that is asked for must be there, of the right shape and finite. Others in the files (a pooler, position ids)
-//! are ignored. Knows no network.
+//! Every requested tensor must exist, have the expected shape and be finite. Other tensors (a pooler, position ids) are
+//! ignored. This module is independent of the network architectures.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -13,14 +14,14 @@ use safetensors::Dtype;
 use safetensors::tensor::{Metadata, TensorInfo};
 use tributary_job::family::EncoderKind;
 
-/// Longest header of a file, as the format's own reader has it.
+/// Maximum header size in bytes, as in the official safetensors reader.
 const MAX_HEADER: u64 = 100_000_000;
 
-/// Endings of names, and those of the first checkpoints, which TensorFlow wrote.
+/// Current tensor name suffixes, each with its equivalent in the original TensorFlow checkpoints.
 const OLDER: [(&str, &str); 2] =
     [("LayerNorm.weight", "LayerNorm.gamma"), ("LayerNorm.bias", "LayerNorm.beta")];
 
-/// A checkpoint in one file or in several parts.
+/// A checkpoint in one file or in several shards.
 #[derive(Debug)]
 pub struct Checkpoint(Vec<Part>);
 
@@ -28,13 +29,13 @@ pub struct Checkpoint(Vec<Part>);
 struct Part {
     path: PathBuf,
     file: File,
-    /// Where its numbers begin.
+    /// Byte offset of the tensor data.
     start: u64,
     header: Metadata,
 }
 
 impl Checkpoint {
-    /// Opens files; reads what they hold, and no numbers.
+    /// Opens the files and reads only their headers.
     ///
     /// # Errors
     /// Names the file that cannot be read or is not safetensors.
@@ -42,10 +43,10 @@ impl Checkpoint {
         paths.iter().map(|path| Part::open(path)).collect::<Result<_, _>>().map(Self)
     }
 
-    /// The values of a tensor that has one of these names, row major.
+    /// Reads the first tensor that matches one of `names`, in row-major order.
     ///
     /// # Errors
-    /// A tensor that is missing, of another shape or of whole numbers, or not finite: the message says what there is instead.
+    /// The tensor is missing, has the wrong shape or data type, or is not finite. The message states what was found.
     pub fn tensor(&self, names: &[String], shape: &[usize]) -> Result<Vec<f32>, String> {
         for name in names {
             for part in &self.0 {
@@ -80,7 +81,7 @@ impl Part {
             (file.metadata().map_err(|e| refuse(e.to_string()))?.len(), header.data_len());
         if there != 8 + length + told as u64 {
             return Err(foreign(format!(
-                "it has {there} bytes, its header tells of {told} behind itself"
+                "it has {there} bytes, but its header declares {told} bytes of tensor data"
             )));
         }
         Ok(Self { path: path.to_owned(), file, start: 8 + length, header })
@@ -130,13 +131,14 @@ impl Part {
     }
 }
 
-/// A message about a file. Names of tensors are the file's, and these words end on terminals.
+/// Formats an error about a checkpoint. Control characters are replaced, because tensor names come from the file and
+/// the message is printed to a terminal.
 fn refused(path: &Path, problem: String) -> String {
     format!("checkpoint {}: {problem}", path.display()).replace(char::is_control, " ")
 }
 
-/// The values of the tensors of an encoder that BERT calls so, with these shapes, under any of the names that they have had in
-/// files of this kind, row major and in this order.
+/// Reads an encoder's tensors in the order of `wanted`, which gives their BERT names and shapes. Any name that
+/// checkpoints of this `kind` use for a tensor is accepted. Values are row major.
 ///
 /// # Errors
 /// As [`Checkpoint::open`] and [`Checkpoint::tensor`].
@@ -159,7 +161,7 @@ fn spellings(name: &str, kind: EncoderKind) -> Vec<String> {
     names.flat_map(|name| [name.clone(), format!("{}{name}", kind.inside())]).collect()
 }
 
-/// The message about a tensor that has none of these names.
+/// Formats the error for a missing tensor, and suggests the closest of `names`.
 fn missing(wanted: &str, names: &[&str]) -> String {
     let distance = |name: &str| unlike(wanted, without_root(name));
     match names.iter().copied().min_by_key(|&name| (distance(name), name)) {
@@ -168,7 +170,7 @@ fn missing(wanted: &str, names: &[&str]) -> String {
     }
 }
 
-/// A name as it is where the encoder is not part of a larger model.
+/// Strips the prefix that a tensor name has when the encoder is part of a larger model.
 fn without_root(name: &str) -> &str {
     let roots = [EncoderKind::Bert, EncoderKind::Roberta, EncoderKind::Distilbert].iter();
     roots.filter_map(|kind| name.strip_prefix(kind.inside())).next().unwrap_or(name)

@@ -1,16 +1,16 @@
-//! Which records of a table a sum is over, and which of them are clipped as one.
+//! The records of a table that are selected for a sum, grouped into the privacy units that are clipped.
 
-/// Units of a table, by the numbers of their records.
+/// Selected privacy units of a table, as row indices.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChosenUnits {
     rows: Vec<u32>,
-    /// Where each unit ends; absent where each record is one.
+    /// End offset of each unit in `rows`; `None` if each record is its own unit.
     ends: Option<Vec<usize>>,
 }
 
 impl ChosenUnits {
-    /// Adds units: records, and how many of them each unit has, unless each record is one. All calls give lengths, or
-    /// none does.
+    /// Appends units. `lengths` gives each unit's record count, or is `None` if each record is its own unit. Either all
+    /// calls pass lengths, or none does.
     pub fn add(&mut self, rows: &[u32], lengths: Option<&[u32]>) {
         let mut end = self.rows.len();
         self.rows.extend_from_slice(rows);
@@ -28,7 +28,7 @@ impl ChosenUnits {
         self.ends.as_ref().map_or(self.rows.len(), Vec::len)
     }
 
-    /// Whether there are none.
+    /// Whether no unit is selected.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

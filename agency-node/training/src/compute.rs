@@ -1,7 +1,8 @@
-//! What training may take of a machine: threads, device, precision, rows at a time.
+//! The compute resources that training may use: threads, device, precision and microbatch size.
 //!
-//! A choice of the process that trains and no part of a job: it says nothing about records, and moves a result
-//! by its last digits, or by up to some percent where products are made in bfloat16. Knows no tensor library.
+//! These are settings of the training process, not of the job, and reveal nothing about records. They change a result
+//! in its last digits, or by up to a few percent with bfloat16 matrix products. This module is independent of the
+//! tensor library.
 
 use std::num::NonZeroUsize;
 use std::path::Path;
@@ -10,47 +11,49 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What a process may use.
+/// Compute settings of a training process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compute {
-    /// Threads of each call of a trainer.
+    /// Number of threads per trainer call.
     pub threads: NonZeroUsize,
-    /// Where networks are computed.
+    /// The device that runs neural networks.
     pub device: Device,
-    /// What products are made in.
+    /// Precision of matrix products.
     pub precision: Precision,
-    /// Rows computed at a time, in place of the job's `microbatch`: a matter of memory and speed.
+    /// Rows processed at a time, overriding the job's `microbatch`. This trades memory for speed.
     pub microbatch: Option<NonZeroUsize>,
-    /// Bytes that the sums of all threads but the first may take; fewer threads train where it is too little.
+    /// Memory limit in bytes for the gradient sums of all threads but the first. Fewer threads are used if they would
+    /// exceed it.
     pub sums: u64,
     /// Whether the transformers trainer recomputes each block in the backward pass; `None` decides by the model's size.
     #[serde(default)]
     pub checkpointing: Option<bool>,
 }
 
-/// Where networks are computed.
+/// The device that runs neural networks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Device {
-    /// On a CUDA device if libtorch finds one, otherwise on the CPU.
+    /// A CUDA device if libtorch finds one, otherwise the CPU.
     #[default]
     Auto,
-    /// On the CPU.
+    /// The CPU.
     Cpu,
-    /// On the first CUDA device that the process sees (`CUDA_VISIBLE_DEVICES`), or not at all.
+    /// The first visible CUDA device (`CUDA_VISIBLE_DEVICES`). Training fails if there is none.
     Cuda,
 }
 
-/// What the products of linear maps are made in.
+/// Precision of the matrix products in linear layers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Precision {
-    /// In f32.
+    /// 32-bit floating point (f32).
     #[default]
     Full,
-    /// In bfloat16 where the hardware has it, and everything else in f32.
+    /// bfloat16 if the hardware supports it. All other operations use f32.
     Mixed,
-    /// As `mixed`, and the transformers trainer stores the linear maps of a base in 4 bits (NF4; Dettmers et al. 2023).
+    /// As `mixed`, and the transformers trainer stores the base model's linear layers in 4 bits (NF4; Dettmers et al.
+    /// 2023).
     #[serde(rename = "4bit")]
     FourBit,
 }
@@ -70,7 +73,7 @@ impl Default for Compute {
 }
 
 impl Compute {
-    /// Threads where each takes so many bytes.
+    /// Returns the number of threads that fit the memory limit if each needs `bytes`.
     pub fn threads_with(&self, bytes: u64) -> NonZeroUsize {
         let further = usize::try_from(self.sums / bytes.max(1)).unwrap_or(usize::MAX);
         self.threads.min(NonZeroUsize::MIN.saturating_add(further))
@@ -87,12 +90,12 @@ pub fn has_cuda(device: Device) -> bool {
 }
 
 impl Device {
-    /// What can be written for it.
+    /// The values accepted in settings and options.
     pub const NAMES: [&str; 3] = ["auto", "cpu", "cuda"];
 }
 
 impl Precision {
-    /// What can be written for it.
+    /// The values accepted in settings and options.
     pub const NAMES: [&str; 3] = ["full", "mixed", "4bit"];
 }
 

@@ -1,4 +1,4 @@
-//! Models of which it is known what a prediction is a weighted sum of: there it can be told what moves it.
+//! Models whose logit is a weighted sum of known inputs, so that influences on a prediction can be estimated.
 
 use tributary_job::family::Trees;
 use tributary_job::spec::{DataSpec, ModelSpec};
@@ -9,17 +9,17 @@ use crate::reference::{LastLayer, last_layer};
 use crate::trainer::TrainerError;
 use crate::trees::last_splits;
 
-/// Such a model, without its parameters.
+/// The structure of a model with a linear last layer, without its parameters.
 #[derive(Debug, Clone)]
 pub enum Explained<'a> {
-    /// A fully connected network: its last layer.
+    /// A fully connected network, explained by its last layer.
     Network(MlpShape),
-    /// Trees: about the sides of their splits.
+    /// Boosted trees, approximately explained by the sides of their splits.
     Trees(&'a Trees, &'a DataSpec),
 }
 
 impl<'a> Explained<'a> {
-    /// A job's model, of a family that has a [last layer](tributary_job::family::Family::last_layer).
+    /// Describes a job's model, whose family must have a [last layer](tributary_job::family::Family::last_layer).
     #[must_use]
     pub fn of(model: &'a ModelSpec, data: &'a DataSpec) -> Self {
         match model.family().forest() {
@@ -28,10 +28,10 @@ impl<'a> Explained<'a> {
         }
     }
 
-    /// What the sum is over, of some records, and what the model says of them.
+    /// Returns the last layer's inputs and the model's prediction for each row.
     ///
     /// # Errors
-    /// Parameters or features of another length, too many records, or a model of several logits.
+    /// Parameters or features of the wrong length, too many records, or a model with several logits.
     pub fn see(&self, parameters: &[f32], features: Rows<'_>) -> Result<LastLayer, TrainerError> {
         match self {
             Self::Network(shape) => last_layer(shape, parameters, features),

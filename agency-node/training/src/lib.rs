@@ -1,9 +1,8 @@
-//! What an agency's node computes on its own records: gradients clipped per record or person, prediction
-//! and metrics.
+//! Computation on an agency's own records: gradients clipped per record or person, predictions and metrics.
 //!
-//! Knows datasets and the job's types, and nothing of formats, networks, protocols, noise or budgets. How records are
-//! read is the matter of `tributary-data`. The tensor library is behind
-//! [`Trainer`]; [`conformance::suite`] says what any implementation must hold to.
+//! This crate depends on datasets and job types, but not on file formats, networking, protocols, noise or budgets.
+//! `tributary-data` reads the records. The [`Trainer`] trait hides the tensor library, and [`conformance::suite`] tests
+//! the contract that every implementation must meet.
 
 pub mod batch;
 pub mod boosting;

@@ -1,8 +1,8 @@
-//! The contract between a node and whatever computes its gradients.
+//! The contract between a node and the trainer that computes its gradients.
 //!
-//! A trainer holds no parameters and no randomness between calls: every call is a pure function of its
-//! arguments. What it keeps of records ([`KEPT_BYTES`] at most) saves time and changes no bit. It must not
-//! know noise, budgets or peers.
+//! A trainer holds no parameters and no randomness between calls: every call is a pure function of its arguments. Its
+//! per-record cache (at most [`KEPT_BYTES`]) saves time and leaves results bit-identical. A trainer must not depend on
+//! noise, budgets or peers.
 
 use tributary_data::Dataset;
 use tributary_data::sparse::SparseRows;
@@ -14,57 +14,57 @@ use crate::batch::{Batch, Rows};
 use crate::cache::CacheStatus;
 use crate::chosen::ChosenUnits;
 
-/// Most bytes that a process's trainers keep of what they have computed from records, to save time.
+/// Maximum total size in bytes of the per-record caches of a process's trainers.
 pub const KEPT_BYTES: u64 = 1 << 29;
 
 /// Windows that [`Trainer::batched_window_losses`] may compute together.
 pub const WINDOWS_AT_ONCE: usize = 16;
 
-/// Computes gradients and predictions of one model family over flat parameters.
+/// Computes gradients and predictions of one model family from a flat parameter vector.
 ///
 /// # Contract
-/// * The model is what `tributary_job::ParameterLayout` lays out. A fully connected network has ReLU
-///   between the layers; one logit with binary cross-entropy as the loss, K logits with softmax
-///   cross-entropy, or a number or the logarithm of a rate: [`Target`](crate::Target) has each loss. A
-///   decoder's row is a window of tokens and the one that follows, its loss the sum
-///   of the positions' cross-entropy over the context's length, and labels mean nothing. An encoder's
-///   row is a text, or, without a label, a window of which [`tributary_data::language::masking`] hides some tokens: the
-///   loss is the sum of their cross-entropies over the most that a window can hide. A network of
-///   convolutions reads a row as an image. With times to an event the loss is that of
-///   [`crate::survival::cox`]. Where numbers of the rows themselves are learned it is the mean over these of the squared
-///   difference, and labels mean nothing.
-/// * What is clipped is a unit (see [`Batch`]): the sum of the gradients of its records.
-/// * The bits of a record's gradient and of its unit's clip factor depend on that unit and the
-///   parameters alone: neither on the other units of the batch nor on its place among them.
-///   Sensitivity counts on it. (In which order a unit's records are added may depend on its place;
-///   [`unit_float_error`](crate::unit_float_error()) holds for any order.)
-/// * A unit with a record whose gradient is not finite contributes exact zeros as a whole. So does
-///   one with a label that is not a class.
-/// * Sums are made as [`float_error`](crate::float_error()) assumes: in f64, per
-///   [`crate::MICROBATCH`], then over microbatches.
+/// * Parameters are ordered as in `tributary_job::ParameterLayout`.
+/// * A fully connected network has ReLU between its layers. Its output is one logit with binary cross-entropy, K logits
+///   with softmax cross-entropy, a number, or a log rate. [`Target`](crate::Target) defines each loss.
+/// * A decoder's row is a window of tokens plus the next token. Its loss is the summed cross-entropy divided by the
+///   context length. Labels are ignored.
+/// * An encoder's row is a text or, without a label, a window in which [`tributary_data::language::masking`] masks some
+///   tokens. The loss is then their summed cross-entropy divided by the maximum number of masked tokens per window.
+/// * A convolutional network reads a row as an image. A survival model has the loss of [`crate::survival::cox`]. A
+///   model that predicts values of the row itself has their mean squared error as its loss, and ignores labels.
+/// * Clipping applies to a unit (see [`Batch`]): the sum of its records' gradients.
+/// * A record's gradient and its unit's clip factor depend, bit for bit, only on that unit and the parameters, not on
+///   other units or on the position in the batch. The sensitivity bound relies on this. (The order in which a unit's
+///   records are added may depend on its position; [`unit_float_error`](crate::unit_float_error()) holds for any
+///   order.)
+/// * A whole unit contributes exact zeros if one of its records has a non-finite gradient or a label that is not a
+///   class.
+/// * Sums are accumulated as [`float_error`](crate::float_error()) assumes: in f64, per [`crate::MICROBATCH`], then
+///   over microbatches.
 ///
-/// [`crate::conformance::suite`] tests all of it.
+/// [`crate::conformance::suite`] tests this contract.
 pub trait Trainer: Send {
-    /// Which implementation this is: `"torch"`, `"reference"` or `"cox"`.
+    /// Name of the implementation, such as `"torch"`, `"reference"` or `"cox"`.
     fn name(&self) -> &'static str;
 
     /// Number of parameters d.
     fn dimension(&self) -> usize;
 
-    /// Numbers of a sum over records: as many as there are parameters, unless rounds sum something else than gradients.
+    /// Length of a sum over records. It equals the number of parameters unless rounds sum something other than
+    /// gradients.
     fn sum_len(&self) -> usize {
         self.dimension()
     }
 
-    /// Number of logits: 1 for a binary model and of labels that are numbers, otherwise the number of classes; 0 where numbers of
-    /// the records themselves are learned.
+    /// Number of outputs: 1 for binary and numeric targets, the number of classes for a multiclass model, and 0 for a
+    /// model that predicts values of the row itself.
     fn outputs(&self) -> usize;
 
     /// Sum over the batch of the units' gradients, each clipped to `clip_norm` in L2 (Abadi et
     /// al. 2016, Algorithm 1, before the noise). Length d; exact zeros for an empty batch.
     ///
     /// # Errors
-    /// Parameters or features of another length, a clip norm that is not within `1e-30..=1e30`,
+    /// Parameters or features of the wrong length, a clip norm that is not within `1e-30..=1e30`,
     /// more than [`MAX_RECORDS`] records, or a failure of the tensor library.
     fn clipped_gradient_sum(
         &mut self,
@@ -73,7 +73,8 @@ pub trait Trainer: Send {
         clip_norm: f64,
     ) -> Result<ClippedSum, TrainerError>;
 
-    /// The counters of the cache in which a frozen part's output is kept for each record; `None` of a trainer without one.
+    /// Returns the counters of the per-record cache of frozen-layer outputs, or `None` if the trainer has no such
+    /// cache.
     ///
     /// # Errors
     /// A failure of the trainer program.
@@ -81,16 +82,16 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
-    /// Sets whether this trainer's calls add records to that cache, as they do at first. They read it either way.
+    /// Sets whether calls add records to the cache, which is the default. Reads are always enabled.
     fn allow_cache_writes(&mut self, _allowed: bool) {}
 
-    /// Whether [`Trainer::table_sum`] and [`Trainer::table_counts`] have an answer.
+    /// Whether [`Trainer::table_sum`] and [`Trainer::table_counts`] are supported.
     fn sums_tables(&self) -> bool {
         false
     }
 
-    /// [`Trainer::clipped_gradient_sum`] over units of a table, by a trainer that keeps something of each of its records from
-    /// round to round; `None` of all others.
+    /// Computes [`Trainer::clipped_gradient_sum`] directly on units of a table. Returns `None` unless the trainer
+    /// caches per-record state between rounds.
     ///
     /// # Errors
     /// As [`Trainer::clipped_gradient_sum`].
@@ -104,8 +105,8 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
-    /// What a model asks of a table before it is trained, as a sum over units, each clipped; `None` of all that go by means
-    /// and variances.
+    /// Returns the counts that the model needs before training, as a sum of clipped units. Returns `None` for models
+    /// that use means and variances instead.
     ///
     /// # Errors
     /// An unusable clip norm.
@@ -130,12 +131,12 @@ pub trait Trainer: Send {
         batch: &Batch<'_>,
     ) -> Result<Vec<f64>, TrainerError>;
 
-    /// Takes steps of plain gradient descent: after each batch `parameters -= learning_rate * mean gradient`. False, and
-    /// nothing done, where a trainer has no way of its own: then [`Trainer::gradient_sum`] serves. For training without
-    /// privacy within an agency; what comes out has rounding of its own.
+    /// Runs plain gradient descent: after each batch, `parameters -= learning_rate * mean gradient`. Returns false and
+    /// does nothing if the trainer has no specialised implementation; the caller then uses [`Trainer::gradient_sum`].
+    /// This is for non-private training within an agency, and may round differently.
     ///
     /// # Errors
-    /// As [`Trainer::gradient_sum`]; [`TrainerError::NonFinite`] if the parameters end so.
+    /// As [`Trainer::gradient_sum`]; [`TrainerError::NonFinite`] if the final parameters are not finite.
     fn descend(
         &mut self,
         _parameters: &mut [f32],
@@ -145,9 +146,9 @@ pub trait Trainer: Send {
         Ok(false)
     }
 
-    /// Probability of the positive class (of an event by the end of the last interval) per row, or of every class, row major
-    /// (`[rows, outputs]`), in `[0, 1]`; NaN where the model is not finite. Where the label is a number or a count, the output
-    /// itself, whose unit [`LabelScale`](tributary_job::LabelScale) knows.
+    /// Returns predictions `[rows, outputs]`, row major: the probability of the positive class, of every class, or of
+    /// an event by the end of the last interval. A non-finite model gives NaN. For numeric and count targets the result
+    /// is the raw output, whose unit [`LabelScale`](tributary_job::LabelScale) defines.
     ///
     /// # Errors
     /// Parameters or features of another length, or a failure of the tensor library.
@@ -182,19 +183,21 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
-    /// The events that a record with a score of 0 is expected to have in each interval; empty unless the model is one of
-    /// proportional hazards.
+    /// Returns the expected number of events per interval for a record with score 0. The result is empty except for
+    /// proportional hazards models.
     fn baseline_hazards(&self, _parameters: &[f32]) -> Vec<f32> {
         Vec::new()
     }
 
-    /// What a language model loses on each window of tokens. The bits of a window's losses depend on that
-    /// window and the parameters alone; which tokens are hidden from an encoder, on the window alone, so that
-    /// models can be compared. Where numbers are learned a row is a window, its numbers are tokens of which none is right,
-    /// and their squared differences are the nats.
+    /// Returns a language model's losses on each window of tokens.
+    ///
+    /// A window's losses depend, bit for bit, only on that window and the parameters. An encoder's masked positions
+    /// depend only on the window, so that models are comparable. For a model that predicts values of the row itself,
+    /// each row is a window, each value counts as a token, `nats` holds the squared errors, and no token counts as
+    /// correct.
     ///
     /// # Errors
-    /// As [`Trainer::predict`], and [`TrainerError::Unsupported`] if the model is none.
+    /// As [`Trainer::predict`], and [`TrainerError::Unsupported`] if the model has no such losses.
     fn window_losses(
         &mut self,
         _parameters: &[f32],
@@ -204,9 +207,9 @@ pub trait Trainer: Send {
         Err(TrainerError::Unsupported { trainer: self.name(), what })
     }
 
-    /// As [`Trainer::window_losses`], for tables that lie in one place: [`WINDOWS_AT_ONCE`] neighbours may be computed
-    /// together, which is faster the more alike their lengths are. The last bits of a window's losses then depend on the
-    /// others, so nothing that leaves an agency may be made of them.
+    /// As [`Trainer::window_losses`], for pooled data. Up to [`WINDOWS_AT_ONCE`] adjacent windows may be batched, which
+    /// is fastest when their lengths are similar. The last bits of a window's losses then depend on the other windows,
+    /// so nothing derived from them may leave an agency.
     ///
     /// # Errors
     /// As [`Trainer::window_losses`].
@@ -218,16 +221,16 @@ pub trait Trainer: Send {
         self.window_losses(parameters, windows)
     }
 
-    /// What a decoder says about the token after each of some texts of one length: logits `[texts, outputs]`.
+    /// Returns a decoder's next-token logits `[texts, outputs]` for texts of equal length.
     ///
     /// # Errors
-    /// As [`Trainer::predict`], and [`TrainerError::Unsupported`] if the model is none.
+    /// As [`Trainer::predict`], and [`TrainerError::Unsupported`] if the model is not a decoder.
     fn next_logits(
         &mut self,
         _parameters: &[f32],
         _texts: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
-        Err(TrainerError::Unsupported { trainer: self.name(), what: "write texts" })
+        Err(TrainerError::Unsupported { trainer: self.name(), what: "generate text" })
     }
 
     /// The sum of [`Trainer::window_losses`].
@@ -248,38 +251,39 @@ pub trait Trainer: Send {
         Ok(total)
     }
 
-    /// Most tokens of one window (or numbers of a row) that [`Trainer::window_losses`] counts; 0 of a model of anything else.
+    /// Maximum number of tokens (or predicted values) per window that [`Trainer::window_losses`] counts; 0 for other
+    /// models.
     fn window_tokens(&self) -> usize {
         0
     }
 
-    /// What a model of times to an event loses on records, whose labels are as in
-    /// [`Dataset::labels`](tributary_data::Dataset::labels). Units mean nothing here.
+    /// Returns a survival model's losses on a batch whose labels are encoded as in
+    /// [`Dataset::labels`](tributary_data::Dataset::labels). Units are ignored.
     ///
     /// # Errors
-    /// As [`Trainer::predict`], and [`TrainerError::Unsupported`] if the model is none.
+    /// As [`Trainer::predict`], and [`TrainerError::Unsupported`] if the model is not a survival model.
     fn event_losses(
         &mut self,
         _parameters: &[f32],
         _batch: &Batch<'_>,
     ) -> Result<EventLosses, TrainerError> {
-        let what = "measure losses of times to an event";
+        let what = "compute survival losses";
         Err(TrainerError::Unsupported { trainer: self.name(), what })
     }
 }
 
-/// The batches of a descent, one after the other.
+/// A source of successive batches for gradient descent.
 pub trait Batches {
-    /// Most records of one.
+    /// Maximum number of records in a batch.
     fn most_rows(&self) -> usize;
 
-    /// The next one; `None` after the last.
+    /// Returns the next batch, or `None` after the last.
     ///
     /// # Errors
-    /// Rows that do not fit together.
+    /// The rows and labels have inconsistent sizes.
     fn next(&mut self) -> Result<Option<Batch<'_>>, TrainerError>;
 
-    /// As [`Batches::next`], where `inputs` becomes the rows without their zeros. Returns their width and the labels.
+    /// As [`Batches::next`], but writes the rows to `inputs` in sparse form. Returns the row width and the labels.
     ///
     /// # Errors
     /// As [`Batches::next`].
@@ -295,15 +299,15 @@ pub trait Batches {
     }
 }
 
-/// Losses over records with times to an event.
+/// Losses of a survival model, summed over records.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct EventLosses {
     /// Sum of the negative log-likelihoods in nats, time measured in intervals; not finite where the
     /// model or a label is not.
     pub nats: f64,
-    /// Records of which it is known whether the event came by the end of the last interval.
+    /// Number of records whose outcome at the end of the last interval is known.
     pub known: u64,
-    /// Of those, where the more probable of the two was right.
+    /// Number of known outcomes that the model predicted correctly.
     pub right: u64,
 }
 
@@ -312,9 +316,9 @@ pub struct EventLosses {
 pub struct TokenLosses {
     /// Sum of the cross-entropies in nats; not finite where the model is not.
     pub nats: f64,
-    /// Tokens that were to be said: the next ones, or hidden ones.
+    /// Number of target tokens: next tokens or masked tokens.
     pub tokens: u64,
-    /// Those that were the most probable.
+    /// Number of target tokens that the model ranked first.
     pub right: u64,
 }
 
@@ -323,24 +327,24 @@ pub struct TokenLosses {
 pub struct ClippedSum {
     /// The sum, length d.
     pub sum: Vec<f64>,
-    /// Units that contributed exact zeros because their gradient was not finite. It depends on
-    /// the records: for the operator's eyes, it must never leave the agency.
+    /// Number of units that contributed exact zeros because their gradient was not finite. This local diagnostic
+    /// depends on the records and must never leave the agency.
     pub non_finite: usize,
-    /// Units whose gradient was within the clip norm, broken ones not counted. As private as the sum.
+    /// Number of units whose gradient was finite and within the clip norm. It is as sensitive as the sum.
     pub within: usize,
 }
 
 impl ClippedSum {
-    /// The sum of nothing.
+    /// Returns the sum over no units.
     pub fn zeros(dimension: usize) -> Self {
         Self { sum: vec![0.0; dimension], non_finite: 0, within: 0 }
     }
 }
 
-/// Why a trainer refuses a call.
+/// An error from a trainer call.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum TrainerError {
-    /// The flat parameter vector has another length than the model.
+    /// The parameter vector has the wrong length for the model.
     #[error("trainer: {found} parameters given, this model has {expected}")]
     ParameterLength {
         /// Parameters of the model.
@@ -348,7 +352,7 @@ pub enum TrainerError {
         /// Parameters given.
         found: usize,
     },
-    /// The rows have another width than the model's input.
+    /// The row width differs from the model's input width.
     #[error("trainer: rows of {found} inputs given, this model takes {expected}")]
     FeatureWidth {
         /// Inputs of the model.
@@ -372,7 +376,7 @@ pub enum TrainerError {
         /// Number of labels.
         labels: usize,
     },
-    /// The units are not the rows.
+    /// The unit lengths do not partition the rows.
     #[error(
         "trainer: {units} units do not divide {rows} rows into parts of 1 to {} rows",
         crate::batch::MICROBATCH
@@ -395,18 +399,18 @@ pub enum TrainerError {
     /// An unclipped gradient is not finite.
     #[error("trainer: the gradient is not finite: the model has diverged, lower the learning rate")]
     NonFinite,
-    /// Another kind of model than this trainer's.
+    /// The trainer does not support the operation for this model.
     #[error("trainer {trainer}: cannot {what} with this model")]
     Unsupported {
         /// [`Trainer::name`] of the implementation.
         trainer: &'static str,
-        /// What was asked.
+        /// The requested operation, as a verb phrase.
         what: &'static str,
     },
-    /// This machine's matrix kernels give one row different bits in different places.
+    /// This machine's matrix kernels give results that depend on a row's position in the batch.
     #[error(
-        "trainer {trainer}: on this machine a record's gradient depends on its place in the batch, \
-         which breaks the privacy bound; use the reference trainer"
+        "trainer {trainer}: on this machine a record's gradient depends on its position in the batch, which breaks \
+         the privacy bound; use the reference trainer"
     )]
     PlaceDependent {
         /// [`Trainer::name`] of the implementation.
@@ -417,12 +421,12 @@ pub enum TrainerError {
     Backend {
         /// [`Trainer::name`] of the implementation.
         trainer: &'static str,
-        /// What the library said.
+        /// The library's error message.
         message: String,
     },
 }
 
-/// The checks that every implementation makes before it computes.
+/// Validates the sizes of a call's arguments. Every implementation does this before it computes.
 ///
 /// # Errors
 /// [`TrainerError::ParameterLength`], [`TrainerError::FeatureWidth`] or
@@ -443,7 +447,7 @@ pub fn check_call(
     Ok(())
 }
 
-/// That part of [`check_call`] that holds for rows of any width.
+/// Validates only the parameter count, for calls that accept rows of any width. See [`check_call`].
 ///
 /// # Errors
 /// [`TrainerError::ParameterLength`].

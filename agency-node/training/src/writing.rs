@@ -1,10 +1,10 @@
-//! Texts that a decoder writes, token by token.
+//! Autoregressive text generation with a decoder.
 
 use crate::batch::Rows;
 use crate::trainer::{Trainer, TrainerError};
 
-/// Lets a decoder write `count` texts of `context` tokens, each after the token `first`. `choose` is given the
-/// logits of what comes next, text by text, and says which it is.
+/// Generates `count` texts of `context` tokens, each starting after the token `first`. For each text in turn, `choose`
+/// receives the next-token logits and returns the token to append.
 ///
 /// # Errors
 /// As [`Trainer::next_logits`].
@@ -16,7 +16,7 @@ pub fn write(
 ) -> Result<Vec<Vec<u32>>, TrainerError> {
     let mut texts = vec![vec![first]; count];
     for length in 1..=context {
-        // Tokens are below 2^24, so f32 has them exactly.
+        // Tokens are below 2^24, so f32 represents them exactly.
         let read: Vec<f32> = texts.iter().flatten().map(|token| *token as f32).collect();
         let logits = trainer.next_logits(parameters, Rows::new(&read, length)?)?;
         for (text, logits) in texts.iter_mut().zip(logits.chunks_exact(trainer.outputs().max(1))) {

@@ -1,4 +1,4 @@
-//! A [`Dataset`] whose rows are still being read: each goes into its columns, and nothing else is kept of it.
+//! Incremental construction of a [`Dataset`]. Each row is appended to the columns and then discarded.
 
 use std::sync::OnceLock;
 
@@ -14,17 +14,18 @@ use crate::holdout::ContentHash;
 use crate::persons::{Grouping, Texts};
 use crate::table::cells::Cells;
 
-/// Takes rows one by one.
+/// Builds a dataset row by row.
 pub(super) struct Builder {
     dataset: Dataset,
     grouping: Option<Grouping>,
     texts: Option<Texts>,
-    /// Where each record stands between trained on and held out, if its person says it, whose name is not kept.
+    /// The holdout split key of each record, if there is a person column. It is computed here because identifiers are
+    /// not retained.
     places: Pieces<u32>,
 }
 
 impl Builder {
-    /// No rows yet.
+    /// Creates an empty builder.
     pub(super) fn new(spec: &DataSpec) -> Self {
         let feature = |f: &FeatureSpec| match f {
             FeatureSpec::Numeric { scaling: Scaling::Standard, .. } => Feature::Numeric,
@@ -35,7 +36,7 @@ impl Builder {
         let mut features = Vec::new();
         for feature in spec.features.iter().map(feature) {
             match (features.last_mut(), feature) {
-                // Columns of this kind that stand side by side are copied in one piece.
+                // Adjacent plain columns are merged so that they can be copied as one slice.
                 (Some(Feature::Plain(width)), Feature::Plain(more)) => *width += more,
                 _ => features.push(feature),
             }
@@ -60,7 +61,7 @@ impl Builder {
             numerics: Pieces::new(spec.numeric_count()),
             categories: Codes::new(codes),
             plain: Inputs::new(plain),
-            // A window of a language model is in no group.
+            // A language model's token windows belong to no fairness group.
             groups: Pieces::new(if spec.is_language_model() { 0 } else { spec.groups.len() }),
             persons: None,
             texts: None,
@@ -79,7 +80,7 @@ impl Builder {
         Self { dataset, grouping, texts, places: Pieces::new(1) }
     }
 
-    /// Adds a row, unless its person has enough; says whether.
+    /// Adds a row unless its person has reached the record limit. Returns whether the row was added.
     pub(super) fn push(&mut self, cells: &Cells) -> bool {
         if let Some(grouping) = &mut self.grouping {
             if !grouping.admit(&cells.person) {
@@ -112,7 +113,7 @@ impl Builder {
         true
     }
 
-    /// The dataset, once every row has been seen.
+    /// Completes the dataset after the last row.
     pub(super) fn finish(self) -> Dataset {
         let Self { mut dataset, grouping, texts, mut places } = self;
         dataset.labels.shrink();

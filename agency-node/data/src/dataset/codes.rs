@@ -1,14 +1,14 @@
-//! Small whole numbers in as few bytes each as the largest one needs.
+//! Compact storage of small integers, using only as many bytes as the largest one needs.
 //!
-//! A category of a dozen values takes one byte per record and not four: of three million records and
-//! ten categories that is 30 MB instead of 120. Knows no feature.
+//! A category with a dozen values takes one byte per record instead of four. For three million records and ten
+//! categories, that is 30 MB instead of 120.
 
 use super::pieces::Pieces;
 
-/// A growing list of codes, each below a limit that is known beforehand, or none.
+/// A growable list of optional codes, each below a limit that is fixed in advance.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Codes {
-    /// A row for each code: one more than the code in little-endian bytes, or 0 for none.
+    /// One row per code: the code plus one in little-endian bytes, or 0 if it is missing.
     bytes: Pieces<u8>,
     /// Bytes of a code: 1, 2 or 4.
     width: usize,
@@ -16,7 +16,7 @@ pub(super) struct Codes {
 }
 
 impl Codes {
-    /// No codes yet; all will be below `limit`.
+    /// Creates an empty list for codes below `limit`.
     pub(super) fn new(limit: usize) -> Self {
         let width = match limit {
             0..=0xff => 1,
@@ -33,7 +33,7 @@ impl Codes {
         self.len += 1;
     }
 
-    /// A code; `None` where there is none.
+    /// Returns the code at this index, or `None` if it is missing or the index is out of range.
     pub(super) fn get(&self, at: usize) -> Option<u32> {
         let bytes = if at < self.len { self.bytes.row(at) } else { &[] };
         bytes
@@ -43,12 +43,12 @@ impl Codes {
             .checked_sub(1)
     }
 
-    /// Number of codes, those that are none included.
+    /// Returns the number of codes, including missing ones.
     pub(super) fn len(&self) -> usize {
         self.len
     }
 
-    /// Gives back memory that growing took in advance.
+    /// Releases unused capacity.
     pub(super) fn shrink(&mut self) {
         self.bytes.shrink();
     }

@@ -1,28 +1,28 @@
-//! The cells of a [`Dataset`] by column, as trees ask for them: numbers and categories, and which are missing.
+//! Column-wise access to a [`Dataset`] for tree models, which need numbers, category indices and missing values.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::inputs::Row;
 use super::{Dataset, Feature};
 
-/// Which table this is, among those that this process has read.
+/// An identifier of a loaded table, unique within this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TableId(u64);
 
-/// The columns of a dataset, in the order of the specification; a block is as many as it has.
+/// The columns of a dataset in specification order. A block feature is expanded to its individual columns.
 pub struct Columns<'a> {
     data: &'a Dataset,
     places: Vec<Place>,
 }
 
-/// Where the cells of a column are.
+/// The storage location of a column.
 #[derive(Debug, Clone, Copy)]
 enum Place {
-    /// Among the standardised numbers.
+    /// An index into the standardised numeric features.
     Number(usize),
-    /// Among the inputs that are ready as they are.
+    /// An index into the plain inputs.
     Plain(usize),
-    /// Among the categories.
+    /// An index into the category features.
     Category(usize),
 }
 
@@ -34,12 +34,12 @@ impl TableId {
 }
 
 impl Dataset {
-    /// Tells this table from others that were read before or after it, also under the same name.
+    /// Returns an identifier that distinguishes this table from every other load, even of the same dataset.
     pub fn id(&self) -> TableId {
         self.id
     }
 
-    /// Its columns.
+    /// Returns a column-wise view.
     pub fn columns(&self) -> Columns<'_> {
         let (mut numbers, mut plain, mut categories) = (0.., 0.., 0..);
         let mut places = Vec::new();
@@ -62,13 +62,13 @@ impl Columns<'_> {
         self.places.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no columns.
     pub fn is_empty(&self) -> bool {
         self.places.is_empty()
     }
 
-    /// A number as its public bounds scale it, or the place of a category's value in the job's list. Not a number where
-    /// it is missing, not listed, or where there is no such column.
+    /// Returns a number scaled by its public bounds, or a category's index in the job's list. Returns NaN if the value
+    /// is missing or unlisted, or the column does not exist.
     ///
     /// # Panics
     /// If there is no such record.
@@ -87,7 +87,7 @@ impl Columns<'_> {
 }
 
 impl Row<'_> {
-    /// One of the inputs.
+    /// Returns the input at this index.
     fn at(self, place: usize) -> f32 {
         match self {
             Self::Dense(all) => all[place],

@@ -1,4 +1,4 @@
-//! What a trainer sees of the records of a [`Dataset`]: rows of inputs, whole or without their zeros.
+//! Conversion of a [`Dataset`]'s records to dense or sparse input rows for a trainer.
 
 use std::ops::Range;
 
@@ -12,22 +12,24 @@ use crate::sparse::SparseRows;
 pub const STANDARDISED_LIMIT: f32 = 6.0;
 
 impl Dataset {
-    /// Replaces `out` with the input rows of the given records, row major: standardised numerics
-    /// `(u - mean) * inverse_sd` clamped to ±[`STANDARDISED_LIMIT`], 0 where missing; inputs that
-    /// public bounds alone scale, `[-1, 1]` or (blocks) `[0, 1]`, 0 where missing; and one 0/1 input
-    /// per listed category value. A normalisation that lacks the features is that of models which read cells as they are:
-    /// `u` itself, not a number where missing. Of text the numbers of a window's tokens, exact, then
-    /// [`PADDING`](crate::PADDING).
+    /// Replaces `out` with the input rows of the given records, row major:
+    ///
+    /// - Standardised features are `(u - mean) * inverse_sd` clamped to ±[`STANDARDISED_LIMIT`], or 0 if missing.
+    /// - Inputs scaled only by public bounds are in `[-1, 1]` (blocks: `[0, 1]`), or 0 if missing.
+    /// - Categories are one-hot encoded over the listed values.
+    /// - Text is a window's exact token IDs, followed by [`PADDING`](crate::PADDING).
+    ///
+    /// Models that read unstandardised cells pass a normalisation without these features, and get the scaled cell `u`
+    /// itself, or NaN if it is missing.
     ///
     /// # Panics
-    /// If a row number is beyond the table (they come from this process's own sampler, never from
-    /// outside) or the normalisation has fewer features than the specification.
+    /// If a row index is out of range. Indices come from this process's own sampler, never from outside.
     pub fn features(&self, rows: &[u32], norm: &Normalisation, out: &mut Vec<f32>) {
         out.clear();
         self.add_features(rows, norm, out);
     }
 
-    /// As [`Dataset::features`], behind what `out` has already.
+    /// Like [`Dataset::features`], but appends to `out`.
     ///
     /// # Panics
     /// As [`Dataset::features`].
@@ -36,7 +38,7 @@ impl Dataset {
         rows.iter().for_each(|row| self.write(*row as usize, norm, out));
     }
 
-    /// As [`Dataset::add_features`], with the zeros left out.
+    /// Like [`Dataset::add_features`], but appends sparse rows.
     ///
     /// # Panics
     /// As [`Dataset::features`].
@@ -72,7 +74,7 @@ impl Dataset {
     }
 }
 
-/// A scaled cell as an input.
+/// Standardises and clamps a scaled cell. A missing cell becomes 0.
 fn standardised(u: f32, numeric: usize, norm: &Normalisation) -> f32 {
     if u.is_nan() {
         return 0.0;
@@ -81,14 +83,14 @@ fn standardised(u: f32, numeric: usize, norm: &Normalisation) -> f32 {
     value.clamp(-STANDARDISED_LIMIT, STANDARDISED_LIMIT)
 }
 
-/// Where a record's inputs go, one feature after the other.
+/// A sink that receives a record's inputs, feature by feature.
 trait Output {
     fn number(&mut self, value: f32);
 
-    /// A range of the inputs that are ready as they are.
+    /// Appends a range of the plain inputs.
     fn inputs(&mut self, from: Row<'_>, range: Range<usize>);
 
-    /// Zeros, but for a one at `index`.
+    /// Appends a one-hot vector, which is all zeros if `index` is `None`.
     fn one_of(&mut self, width: usize, index: Option<usize>);
 }
 
@@ -110,10 +112,10 @@ impl Output for Vec<f32> {
     }
 }
 
-/// A row without its zeros.
+/// A sink that builds a sparse row.
 struct Sparse<'a> {
     out: &'a mut SparseRows,
-    /// Inputs so far, zeros included.
+    /// Number of inputs written so far, including zeros.
     through: usize,
 }
 

@@ -1,52 +1,52 @@
-//! The inputs of records that are ready as they are. Of pictures and other wide rows most are often zeros: pieces of a
-//! table where that is so keep only the others.
+//! Storage of plain inputs, which need no standardisation. Images and other wide rows are often mostly zeros, so a
+//! chunk is stored sparsely when at least half of its values are zero.
 
 use std::ops::Range;
 
 use super::pieces::Pieces;
 use crate::sparse::{SparseRow, SparseRows};
 
-/// Rows below this width stay as they are: leaving out zeros costs more than it saves.
+/// Narrower rows always stay dense, because sparse storage would cost more than it saves.
 const LEAST_WIDTH: usize = 64;
 
-/// Rows of equally many inputs.
+/// Input rows of equal width.
 pub(super) struct Inputs {
     width: usize,
-    /// Empty where `sparse` has the rows of a piece.
+    /// Dense storage. A chunk is empty if its rows are in `sparse`.
     pieces: Pieces<f32>,
-    /// By piece, as far as they are complete.
+    /// One entry per completed chunk: its sparse form, or `None` if it stays dense.
     sparse: Vec<Option<SparseRows>>,
 }
 
 /// One record's inputs.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Row<'a> {
-    /// All of them.
+    /// All values.
     Dense(&'a [f32]),
-    /// Those that are not zero.
+    /// Only the non-zero values.
     Sparse(SparseRow<'a>),
 }
 
 impl Inputs {
-    /// No rows yet, each of `width` inputs.
+    /// Creates empty storage for rows of `width` inputs.
     pub(super) fn new(width: usize) -> Self {
         Self { width, pieces: Pieces::new(width), sparse: Vec::new() }
     }
 
-    /// Appends a row, which must have the width of all.
+    /// Appends a row, which must have `width` inputs.
     pub(super) fn push(&mut self, row: &[f32]) {
         self.pieces.push(row.iter().copied());
-        // Rows are added to the last piece alone.
+        // Only the last chunk can still grow.
         self.pack(self.pieces.number().saturating_sub(1));
     }
 
-    /// There will be no more rows.
+    /// Compacts the storage after the last row.
     pub(super) fn finish(&mut self) {
         self.pack(self.pieces.number());
         self.pieces.shrink();
     }
 
-    /// Leaves out the zeros of so many pieces, where they are most of the values.
+    /// Converts each of the first `complete` chunks to sparse form if at least half of its values are zero.
     fn pack(&mut self, complete: usize) {
         while self.width >= LEAST_WIDTH && self.sparse.len() < complete {
             let piece = self.pieces.piece_mut(self.sparse.len());
@@ -94,7 +94,7 @@ impl Inputs {
 }
 
 impl Row<'_> {
-    /// Appends some of the inputs.
+    /// Appends the inputs in `range` to `out`.
     pub(super) fn write(self, range: Range<usize>, out: &mut Vec<f32>) {
         match self {
             Self::Dense(all) => out.extend_from_slice(&all[range]),
@@ -109,7 +109,7 @@ impl Row<'_> {
         }
     }
 
-    /// Goes on with a sparse row that has `before` values by now.
+    /// Appends the inputs in `range` to the current sparse row, which has `before` columns so far.
     pub(super) fn write_sparse(self, range: Range<usize>, before: usize, out: &mut SparseRows) {
         match self {
             Self::Dense(all) => out.add(before, &all[range]),
@@ -118,7 +118,7 @@ impl Row<'_> {
     }
 }
 
-/// Those within a range of places.
+/// Returns the entries of a sparse row whose column indices are in `range`.
 fn part<'a>((places, values): SparseRow<'a>, range: &Range<usize>) -> SparseRow<'a> {
     let [start, end] =
         [range.start, range.end].map(|end| places.partition_point(|at| (*at as usize) < end));
@@ -129,13 +129,13 @@ fn part<'a>((places, values): SparseRow<'a>, range: &Range<usize>) -> SparseRow<
 mod tests {
     use super::*;
 
-    /// Wide rows with few values, wide ones with many, and narrow ones, over the borders of pieces.
+    /// Covers wide sparse, wide dense and narrow rows, across chunk boundaries.
     #[test]
     fn rows_come_back_whether_zeros_are_left_out_or_not() {
         for (width, step, is_sparse) in [(100, 4, true), (100, 1, false), (5, 4, false)] {
             let value = |row: usize, i: usize| match (row + i) % step {
                 0 => (row * 31 + i) as f32 + 1.0,
-                // Where a record is held out follows from its bits.
+                // The holdout split depends on a record's exact bits, so -0.0 must be preserved.
                 1 if i.is_multiple_of(9) => -0.0,
                 _ => 0.0,
             };

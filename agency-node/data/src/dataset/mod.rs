@@ -1,8 +1,8 @@
-//! An agency's table in memory: labels, scaled numerics, category indices, inputs that are ready as they are, and which
-//! records belong to one person.
+//! An agency's dataset in memory: labels, scaled numeric features, category indices, *plain* inputs (which need no
+//! standardisation), and the grouping of records by person.
 //!
-//! Knows how records become model inputs and how they enter the statistics round. It must not know
-//! trainers, noise or peers; nothing in it may be sent anywhere.
+//! This module turns records into model inputs and into contributions to the statistics round. It must not depend on
+//! trainers, noise or peers, and its data must never be sent.
 
 mod building;
 mod codes;
@@ -39,50 +39,50 @@ pub struct Dataset {
     category_count: usize,
     /// Class per record.
     labels: Codes,
-    /// How long each record was followed; empty where the job asks for no times to an event.
+    /// The follow-up time of each record. Empty unless the label is a time to an event.
     durations: Pieces<f32>,
-    /// `numeric_count` scaled cells per record, not a number where missing.
+    /// `numeric_count` scaled cells per record, NaN where missing.
     numerics: Pieces<f32>,
     /// `category_count` indices per record.
     categories: Codes,
-    /// The inputs that are ready as they are.
+    /// The inputs that need no standardisation.
     plain: Inputs,
-    /// A byte per record and column that tells groups apart.
+    /// One group index per record and sensitive attribute.
     groups: Pieces<u8>,
     persons: Option<Persons>,
-    /// The windows of each text, where these are learned and nobody says whose they are.
+    /// The windows of each text, for a language model without a person column.
     texts: Option<Persons>,
     lists: Vec<ListUse>,
-    /// Cells of each feature beyond the job's bounds, and of a label that is a number.
+    /// The number of out-of-bounds cells of each feature, followed by that of a numeric label.
     clamped: Vec<u64>,
-    /// Where each record stands between trained on and held out. Known from the beginning where its person says it;
-    /// otherwise found when it is first asked for, as many jobs hold nothing out.
+    /// The holdout split key of each record. With a person column the keys are computed while reading, and otherwise on
+    /// first use, because many jobs have no holdout set.
     places: OnceLock<Pieces<u32>>,
     has_labels: bool,
     language_model: bool,
     times_to_event: bool,
-    /// Where labels are numbers or counts, which are the last standardised cells of each record.
+    /// The range of a numeric or count label, which is stored in the last standardised cells of each record.
     amount: Option<LabelRange>,
     most: u64,
 }
 
-/// What the cells of a category column say to the job's list; missing ones say nothing.
+/// Counts of how a category column matches the job's list of values. Missing cells are not counted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ListUse {
-    /// Cells with a value that is listed.
+    /// Number of cells whose value is listed.
     pub listed: u64,
-    /// Cells with another one, which the model sees as nothing.
+    /// Number of cells with an unlisted value, which is encoded as all zeros.
     pub unlisted: u64,
 }
 
-/// What one column of the specification becomes.
+/// The encoding of one column of the specification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Feature {
     /// The next standardised numeric, one input.
     Numeric,
-    /// The next inputs as they are, this many.
+    /// This many plain inputs, copied unchanged.
     Plain(usize),
-    /// The next category, this many inputs.
+    /// The next category, one-hot encoded with this many inputs.
     Category(usize),
 }
 
@@ -92,7 +92,7 @@ impl Dataset {
         self.labels.len()
     }
 
-    /// Most records that a table of this kind may have here; none beyond them were read.
+    /// Returns the record limit for this kind of table. Records beyond it were not read.
     pub fn most_records(&self) -> u64 {
         self.most
     }
@@ -112,13 +112,12 @@ impl Dataset {
         self.numeric_count
     }
 
-    /// Whether records have labels. Without them what is learned is in the records themselves: tokens of a text, or
-    /// numbers.
+    /// Returns whether records have labels. Without labels, the model learns from the records' own tokens or numbers.
     pub fn has_labels(&self) -> bool {
         self.has_labels
     }
 
-    /// Whether a record is a window of text whose next tokens are what is learned.
+    /// Returns whether each record is a token window for a language model.
     pub fn is_language_model(&self) -> bool {
         self.language_model
     }
@@ -128,43 +127,43 @@ impl Dataset {
         self.times_to_event
     }
 
-    /// What became of the cells of each category column, in the order of the specification.
+    /// Returns the counts of listed and unlisted values for each category column, in specification order.
     pub fn lists(&self) -> &[ListUse] {
         &self.lists
     }
 
-    /// Cells of each feature, in the order of the specification, that count as the bound that they are beyond; behind them
-    /// those of a label that is a number.
+    /// Returns the number of clamped cells for each feature in specification order, followed by that of a numeric
+    /// label.
     pub fn clamped(&self) -> &[u64] {
         &self.clamped
     }
 
-    /// Records without a value in a standardised feature, by its number among these.
+    /// Counts the records in which a feature is missing. `numeric` is its index among the standardised features.
     pub fn missing(&self, numeric: usize) -> usize {
         let cell = |row: usize| self.numerics.row(row).get(numeric);
         (0..self.len()).filter(|row| cell(*row).is_some_and(|u| u.is_nan())).count()
     }
 
-    /// Which records belong to one person; `None` if the specification names no person column.
+    /// Returns the grouping of records by person, or `None` if the specification has no person column.
     pub fn persons(&self) -> Option<&Persons> {
         self.persons.as_ref()
     }
 
-    /// The windows of each text, the first ones up to
-    /// [`MAX_RECORDS_PER_PERSON`](tributary_job::spec::MAX_RECORDS_PER_PERSON); `None` unless the next tokens are
-    /// what is learned and the specification names no person column.
+    /// Returns the windows of each text, limited to the first
+    /// [`MAX_RECORDS_PER_PERSON`](tributary_job::spec::MAX_RECORDS_PER_PERSON). Returns `None` unless the job trains a
+    /// language model without a person column.
     pub fn texts(&self) -> Option<&Persons> {
         self.texts.as_ref()
     }
 
-    /// Labels of the given records: 1.0 positive, 0.0 negative, or the index of the class; 0.0 without labels. Of a time
-    /// to an event the time where the event came, and minus the time (also minus zero) up to which it
-    /// had not come. Numbers and counts as they are in the table, within their bounds.
+    /// Returns the labels of the given records: 1.0 for positive, 0.0 for negative, or the class index; 0.0 if there
+    /// are no labels. A time to an event is positive if the event occurred, and negated (possibly to -0.0) if the
+    /// record is censored. Numbers and counts are in the table's units, clamped to their bounds.
     pub fn labels(&self, rows: &[u32]) -> Vec<f32> {
         rows.iter().map(|row| self.label(*row)).collect()
     }
 
-    /// One of [`Dataset::labels`].
+    /// Returns one record's label, encoded as in [`Dataset::labels`].
     pub fn label(&self, row: u32) -> f32 {
         let row = row as usize;
         if let Some(range) = self.amount {
@@ -181,8 +180,8 @@ impl Dataset {
         if class == 1 { duration } else { -duration }
     }
 
-    /// What a trainer learns of the given records, row major: [`Dataset::labels`], but numbers and counts in the units of
-    /// [`LabelScale`], of counts with their offsets.
+    /// Returns the training targets of the given records, row major. They equal [`Dataset::labels`], except that
+    /// numbers and counts are in the units of [`LabelScale`] and counts come with their offsets.
     #[must_use]
     pub fn learned(&self, rows: &[u32], norm: &Normalisation) -> Vec<f32> {
         let mut out = Vec::with_capacity(rows.len() * self.amount.map_or(1, LabelRange::labels));
@@ -190,7 +189,7 @@ impl Dataset {
         out
     }
 
-    /// As [`Dataset::learned`], behind what `out` has already.
+    /// Like [`Dataset::learned`], but appends to `out`.
     pub fn add_learned(&self, rows: &[u32], norm: &Normalisation, out: &mut Vec<f32>) {
         let Some(range) = self.amount else {
             return out.extend(rows.iter().map(|row| self.label(*row)));
@@ -199,7 +198,7 @@ impl Dataset {
         rows.iter().for_each(|row| scale.learned(self.amounts(*row as usize, range), out));
     }
 
-    /// How long, or how much, was counted of each of the given records; `None` without exposures.
+    /// Returns the exposure of each given record, or `None` if the label has no exposure column.
     #[must_use]
     pub fn exposures(&self, rows: &[u32]) -> Option<Vec<f64>> {
         let range = self.amount.filter(|range| range.cells() > 1)?;
@@ -210,7 +209,7 @@ impl Dataset {
         Some(rows.iter().map(of).collect())
     }
 
-    /// The cells of a record's label that is a number or a count, as public bounds scale them; none of others.
+    /// Returns the cells of a numeric or count label, scaled by the public bounds. The slice is empty for other labels.
     #[must_use]
     pub fn label_cells(&self, row: u32) -> &[f32] {
         self.amount.map_or(&[], |range| self.amounts(row as usize, range))
@@ -222,7 +221,7 @@ impl Dataset {
         cells.get(cells.len().saturating_sub(range.cells())..).unwrap_or_default()
     }
 
-    /// The units in which labels that are numbers or counts are learned; `None` of others.
+    /// Returns the training scale of a numeric or count label, or `None` for other labels.
     #[must_use]
     pub fn label_scale(&self, norm: &Normalisation) -> Option<LabelScale> {
         self.amount.map(|range| range.scale(norm))
@@ -234,13 +233,13 @@ impl Dataset {
         self.amount.is_some()
     }
 
-    /// The classes that records have: of two values 1 is the positive one.
+    /// Returns the classes that occur in the dataset. For a binary label, 1 is the positive class.
     pub fn classes(&self) -> BTreeSet<u32> {
         (0..self.len()).filter_map(|row| self.labels.get(row)).collect()
     }
 
-    /// The place of a record's group in each column that tells groups of people apart, in the order of the specification;
-    /// the number of groups for "other". Empty where the job has no such column.
+    /// Returns a record's group index for each sensitive attribute, in specification order. The index of "other" equals
+    /// the number of groups. The slice is empty if the job has no sensitive attribute.
     ///
     /// # Panics
     /// If there is no such record.
@@ -250,7 +249,7 @@ impl Dataset {
 }
 
 impl fmt::Debug for Dataset {
-    /// Shape only: records have no business in a log.
+    /// Prints only the shape, because records must not appear in logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Dataset")
             .field("features", &self.features.len())

@@ -1,7 +1,7 @@
-//! What the records of a [`Dataset`] add to the statistics round.
+//! A [`Dataset`]'s contribution to the statistics round.
 //!
-//! Sums of many units are made as [`crate::sums`] says: in f64, per microbatch, then per group of them, then over
-//! groups.
+//! Sums follow the order that [`crate::sums`] defines: in f64, per microbatch, then per group of microbatches, then
+//! over groups.
 
 use super::Dataset;
 use crate::sums::{ClipNormError, GROUP, MICROBATCH, check_clip_norm, clip_factor};
@@ -21,7 +21,7 @@ impl Dataset {
     /// summed, the sum is clipped to `clip_norm` in L2 as one vector, and the clipped vectors are
     /// summed. All zeros if the specification names no person column.
     ///
-    /// The plan clips at `sqrt(3 F)`, so a person of r like records weighs like one record.
+    /// The plan clips at `sqrt(3 F)`, so a person with several identical records has the weight of one record.
     ///
     /// # Errors
     /// [`ClipNormError`].
@@ -47,7 +47,7 @@ impl Dataset {
         }))
     }
 
-    /// Sums of what `add` adds for some units.
+    /// Sums over `units` hierarchically. `add` accumulates one microbatch.
     fn in_groups(&self, units: &[u32], mut add: impl FnMut(&[u32], &mut [f64])) -> Vec<f64> {
         let mut total = vec![0.0; 3 * self.numeric_count];
         let (mut of_group, mut of_block) = (total.clone(), total.clone());

@@ -1,7 +1,7 @@
-//! A job's records together with other cells of the same rows, for the owner of the table.
+//! Reads a job's records together with extra columns of the same rows, for local use by the table's owner.
 //!
-//! Both come from one reading: a database may give out its rows in another order the next time. What becomes of a record
-//! depends on the job's own columns alone, as without the others.
+//! Both come from one pass, because a database may return rows in a different order next time. The extra columns have
+//! no effect on the records.
 
 use std::cell::RefCell;
 
@@ -15,8 +15,8 @@ use crate::table;
 use crate::table::bad_rows::{Reading, Skipped};
 
 impl Dataset {
-    /// As [`Dataset::read_table_tolerant`], of a job whose rows are columns and not text. Calls `seen` for each record, in
-    /// order, with a row whose cells are those of `columns`.
+    /// Like [`Dataset::read_table_tolerant`], for a tabular job. Also calls `on_record` for each record, in order, with
+    /// a row that holds the cells of `columns`.
     ///
     /// # Errors
     /// As [`Dataset::read_table_tolerant`], also about `columns`.
@@ -41,7 +41,7 @@ impl Dataset {
     }
 }
 
-/// A table that gives out what the job reads, and puts aside what its owner wants to see of the same row.
+/// A table adapter that yields the job's columns and stores the extra columns of the current row separately.
 struct Both<'a> {
     table: &'a mut dyn Table,
     columns: &'a [String],
@@ -101,7 +101,7 @@ mod tests {
         let age = crate::source::Number::Finite;
         let wanted = [(2, "Bern", age(30.0)), (4, "\u{fffd}", age(32.0)), (6, "", age(33.0))];
         assert_eq!(seen, wanted.map(|(line, town, age)| (line, town.to_owned(), age)));
-        // What is wrong beside a job's own columns costs it nothing.
+        // Invalid cells in the extra columns do not cause rows to be skipped.
         let alone = Dataset::read_tolerant(&text[..], &spec).unwrap();
         assert_eq!((data.len(), skipped), (alone.0.len(), alone.1));
     }

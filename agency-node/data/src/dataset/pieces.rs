@@ -1,40 +1,38 @@
-//! Long columns in memory, in pieces, so that growing copies nothing of what is there: a table of fifty million
-//! records is never there twice while it is read.
-//!
-//! Knows numbers and no features.
+//! Chunked storage for long columns. Growing never copies existing chunks, so a table of fifty million records is never
+//! in memory twice while it is read.
 
-/// Values of a piece: a megabyte of f32.
+/// Values per chunk: one MiB of f32.
 const VALUES: usize = 1 << 18;
 
-/// Rows of so many values each, all of a row beside each other.
+/// Fixed-width rows stored in chunks. Each row is contiguous.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Pieces<T> {
     width: usize,
-    /// A piece has `1 << shift` rows.
+    /// A chunk has `1 << shift` rows.
     shift: u32,
     pieces: Vec<Vec<T>>,
 }
 
 impl<T: Copy> Pieces<T> {
-    /// No rows yet, each of `width` values.
+    /// Creates empty storage for rows of `width` values.
     pub(crate) fn new(width: usize) -> Self {
         let rows = (VALUES / width.max(1)).max(1);
         Self { width, shift: rows.ilog2(), pieces: Vec::new() }
     }
 
-    /// Rows of one value, which are there already and to which none is added.
+    /// Wraps an existing vector as rows of width 1. No rows may be added afterwards.
     pub(crate) fn of(values: Vec<T>) -> Self {
         Self { width: 1, shift: usize::BITS - 1, pieces: vec![values] }
     }
 
-    /// Appends a row, which must have the width of all.
+    /// Appends a row, which must have `width` values.
     pub(crate) fn push(&mut self, row: impl IntoIterator<Item = T>) {
         if self.width == 0 {
             return;
         }
         let full = self.width << self.shift;
         if self.pieces.last().is_none_or(|piece| piece.len() >= full) {
-            // Most tables are small: the first piece grows as it must.
+            // Most tables are small, so the first chunk grows on demand.
             let room = if self.pieces.is_empty() { 0 } else { full };
             self.pieces.push(Vec::with_capacity(room));
         }
@@ -55,17 +53,17 @@ impl<T: Copy> Pieces<T> {
         &self.pieces[piece][within * self.width..(within + 1) * self.width]
     }
 
-    /// Where a row is: in which piece, and which of that one's rows.
+    /// Returns a row's chunk index and its index within that chunk.
     pub(crate) fn place(&self, row: usize) -> (usize, usize) {
         (row >> self.shift, row & ((1 << self.shift) - 1))
     }
 
-    /// Number of pieces.
+    /// Returns the number of chunks.
     pub(crate) fn number(&self) -> usize {
         self.pieces.len()
     }
 
-    /// The values of a piece. Whoever takes them away keeps them.
+    /// Returns a chunk's values. A caller that removes them must store those rows itself.
     pub(crate) fn piece_mut(&mut self, number: usize) -> &mut Vec<T> {
         &mut self.pieces[number]
     }
@@ -80,7 +78,7 @@ impl<T: Copy> Pieces<T> {
         self.pieces.iter().map(Vec::len).sum()
     }
 
-    /// Gives back memory that growing took in advance.
+    /// Releases unused capacity.
     pub(crate) fn shrink(&mut self) {
         self.pieces.iter_mut().for_each(Vec::shrink_to_fit);
     }

@@ -1,5 +1,5 @@
-//! Which records of a [`Dataset`] are held out. It follows from what is in the columns, so nothing is kept for it
-//! while a table is read.
+//! The train/holdout split of a [`Dataset`]. It is derived from the stored columns, so it needs no extra memory while a
+//! table is read.
 
 use std::ops::Range;
 
@@ -12,11 +12,11 @@ use crate::holdout::{ContentHash, is_held_out, places};
 use crate::persons::Persons;
 
 impl Dataset {
-    /// Whether a record is held out for evaluation where `share` of all are. It depends on the record's
-    /// own content and on how many equal ones are before it, or on whose it is where the specification names a
-    /// person column; the windows of a text go together.
+    /// Returns whether a record is held out for evaluation when the holdout fraction is `share`. The result depends on
+    /// the record's content and the number of identical records before it, or on its person if there is a person
+    /// column. The windows of a text stay together.
     ///
-    /// The first question about a table takes longer than the others: all places are found then.
+    /// The first call is slower, because it computes the split keys of all records.
     ///
     /// # Panics
     /// If there is no such record.
@@ -24,7 +24,7 @@ impl Dataset {
         self.is_held_out_in(Version::NEWEST, row, share)
     }
 
-    /// The same in a job of this version.
+    /// Returns whether a record is held out under the rule of the given manifest version.
     ///
     /// # Panics
     /// If there is no such record.
@@ -39,8 +39,8 @@ impl Dataset {
         is_held_out(ContentHash::of(&content), share)
     }
 
-    /// Puts records, or texts where there are any, into an order that follows from what is in them and not from where they
-    /// stand. Sums over them in this order have the same bits wherever equal ones are in the table.
+    /// Sorts records, or texts if the dataset has them, by content rather than by position. Sums in this order are
+    /// bit-identical regardless of where identical units are in the table.
     ///
     /// # Panics
     /// If there is no such record or text.
@@ -56,13 +56,14 @@ impl Dataset {
             rows(unit).for_each(|row| self.add_content(row, &mut content));
             content
         };
-        // Hardly any two have one place.
+        // Split keys rarely tie, so contents are rarely compared.
         units.sort_by(|a, b| place(*a).cmp(&place(*b)).then_with(|| content(*a).cmp(&content(*b))));
     }
 
-    /// A hash over who is held out at any share: the same for the same records, wherever they stand.
+    /// Returns a hash of all split keys, which determine the holdout set for any fraction. It is independent of record
+    /// order.
     ///
-    /// Whoever has it can try out tables, so it is nothing to give away.
+    /// The hash must stay private, because it allows guesses about the table to be tested.
     pub fn places_hash(&self) -> Vec<u8> {
         let places = self.places.get_or_init(|| self.find_places());
         let mut places: Vec<u32> = (0..self.len()).map(|row| places.row(row)[0]).collect();
@@ -86,15 +87,15 @@ impl Dataset {
         Pieces::of(all)
     }
 
-    /// All windows of a text, also those beyond the first ones that count as its own.
+    /// Returns the range of all windows of a text, including those beyond the per-text limit.
     fn windows(&self, texts: &Persons, text: usize) -> Range<usize> {
         let first = |text: usize| texts.rows_of(text as u32)[0] as usize;
         let end = if text + 1 < texts.len() { first(text + 1) } else { self.len() };
         first(text)..end
     }
 
-    /// What a record's place follows from: all that the job reads of it. Its groups are part of that: of two records that
-    /// differ in nothing else, one more in front of them would otherwise make the places change hands.
+    /// Appends the bytes from which a record's split key is derived: everything that the job reads of it. Groups are
+    /// included, because otherwise inserting a record could shift keys between records that differ only in their group.
     fn add_content(&self, row: usize, out: &mut Vec<u8>) {
         out.extend(self.labels.get(row).unwrap_or_default().to_le_bytes());
         out.extend(self.durations.row(row).iter().flat_map(|v| v.to_bits().to_le_bytes()));
@@ -149,8 +150,8 @@ mod tests {
         }
     }
 
-    /// What nodes have trained on must stay what they train on: the bytes are those that rows were taken for when
-    /// places were found while reading.
+    /// The split must stay stable for nodes that have already trained, so the hashed bytes must match those of earlier
+    /// versions.
     #[test]
     fn a_records_place_follows_from_its_label_its_cells_and_its_number_among_equals() {
         let data = table(false);
@@ -169,7 +170,7 @@ mod tests {
         }
     }
 
-    /// A job reads a group as it reads a feature, and one record more must move no other.
+    /// A group counts as content like a feature, and adding a record must not move any other.
     #[test]
     fn a_woman_more_leaves_men_who_are_like_her_where_they_are() {
         let numeric = FeatureSpec::numeric("a", 0.0, 8.0, Transform::Identity);
@@ -186,7 +187,7 @@ mod tests {
         assert_eq!(men(""), men("f,1,1\n"));
     }
 
-    /// A record more, equal to some that are there, is in one part. The other part has the same records in the same order.
+    /// An added duplicate goes to one side of the split. The other side keeps the same records in the same order.
     #[test]
     fn a_record_more_leaves_the_other_part_as_it_was() {
         let spec = DataSpec::new(

@@ -1,5 +1,5 @@
-//! From files and tables of any format to a [`Dataset`]: strictly for the operator, tolerantly for a node that answers
-//! to somebody else.
+//! Loads a [`Dataset`] from a table of any format. Strict reading reports errors to the local user. Tolerant reading is
+//! for a node that runs a job, where a failure would reveal data to other parties.
 
 use std::io::Read;
 use std::path::Path;
@@ -23,7 +23,7 @@ impl Dataset {
     /// out, the first in file order are kept. `assets` are the public files that the specification may name.
     ///
     /// # Errors
-    /// [`DataError`], for local eyes only.
+    /// [`DataError`], which must stay local.
     pub fn load_csv(path: &Path, spec: &DataSpec, assets: &Assets) -> Result<Self, DataError> {
         Self::load_csv_with_counts(path, spec, assets).map(|(data, _)| data)
     }
@@ -31,7 +31,7 @@ impl Dataset {
     /// As [`Dataset::load_csv`], with the counts of texts that were cut or left out.
     ///
     /// # Errors
-    /// [`DataError`], for local eyes only.
+    /// [`DataError`], which must stay local.
     pub fn load_csv_with_counts(
         path: &Path,
         spec: &DataSpec,
@@ -45,15 +45,15 @@ impl Dataset {
     /// As [`Dataset::load_csv`], from any source of bytes and without public files.
     ///
     /// # Errors
-    /// [`DataError`], for local eyes only.
+    /// [`DataError`], which must stay local.
     pub fn read_csv(source: impl Read, spec: &DataSpec) -> Result<Self, DataError> {
         Self::read_table(&mut csv(source)?, spec, &Assets::none())
     }
 
-    /// Reads a CSV file as a node must that answers to somebody else: no cell can make it fail.
+    /// Reads a CSV file tolerantly, as a node must for a job: no cell can cause an error.
     ///
-    /// Only the header, the specification and the file itself can be refused. What a cell does is
-    /// as [`Skipped`] says; a table without a usable row is an empty dataset.
+    /// Only the header, the specification and the file itself can be rejected. [`Skipped`] describes how invalid cells
+    /// are handled. A table without a usable row gives an empty dataset.
     ///
     /// # Errors
     /// [`DataError::Io`], [`DataError::Empty`] (no header), [`DataError::MissingColumn`],
@@ -76,10 +76,10 @@ impl Dataset {
         Self::read_table_tolerant(&mut csv(source)?, spec, &Assets::none())
     }
 
-    /// Reads and checks a table of any format. What a cell means does not depend on the format.
+    /// Reads and validates a table of any format. Cells are interpreted identically in all formats.
     ///
     /// # Errors
-    /// [`DataError`], for local eyes only.
+    /// [`DataError`], which must stay local.
     pub fn read_table(
         table: &mut dyn Table,
         spec: &DataSpec,
@@ -119,7 +119,7 @@ impl Dataset {
     }
 }
 
-/// A CSV table that says itself how it is written.
+/// Opens a CSV table and detects its dialect.
 fn csv<R: Read>(source: R) -> Result<CsvTable<R>, DataError> {
     CsvTable::written(source, CsvForm::default(), None)
 }

@@ -139,10 +139,10 @@ fn a_persons_rows_stay_together_and_count_as_one_in_the_statistics() {
     assert_eq!(persons.rows_of(0), [0, 2]);
     assert_eq!(data.labels(persons.rows_of(0)), [1.0, 1.0]);
     assert!(!format!("{data:?}").contains("eve"));
-    // Without a bound that matters: the sums themselves.
+    // With a clip norm that never applies, the result is the plain sum.
     let all = data.statistics_contribution_of_persons(&[0, 1, 2], 1e6).unwrap();
     assert_eq!(all, data.statistics_contribution(&[0, 1, 2, 3]));
-    // eve alone: twice (1, 1, 1), brought to a length of 1.
+    // Only eve: two records of (1, 1, 1), clipped to norm 1.
     let eve = data.statistics_contribution_of_persons(&[0], 1.0).unwrap();
     let third = 1.0 / 3f64.sqrt();
     for (found, expected) in eve.iter().zip([third, third, third, 0.0, 0.0, 0.0]) {

@@ -1,6 +1,5 @@
-//! Asks a released language model as it was trained to be asked: its prompt with cells filled in, and where an answer ends.
-//!
-//! Knows no model and no table.
+//! Prompt encoding for inference with a released language model, using the template and end marker that it was trained
+//! with.
 
 use tributary_job::spec::TextSpec;
 
@@ -13,7 +12,7 @@ use crate::language::tokens::Tokenizer;
 use crate::source::Row;
 use crate::source::names::want_once;
 
-/// The way to ask.
+/// Encodes prompts in a model's training format.
 #[derive(Debug)]
 pub struct Asking {
     tokenizer: Tokenizer,
@@ -23,10 +22,10 @@ pub struct Asking {
 }
 
 impl Asking {
-    /// As a model's description has it; a tokenizer's file is looked for among the assets.
+    /// Creates an encoder from a model's text specification. A tokenizer file is looked up in `assets`.
     ///
     /// # Errors
-    /// [`DataError::Tokenizer`] if that file is missing, or is another one.
+    /// [`DataError::Tokenizer`] if that file is missing or does not match the specification.
     pub fn open(text: &TextSpec, assets: &Assets) -> Result<Self, DataError> {
         let tokenizer = Tokenizer::new(text, Form::Windows, assets)?;
         let mut columns: Vec<String> = Vec::new();
@@ -36,12 +35,12 @@ impl Asking {
         Ok(Self { tokenizer, answers, conversations, columns })
     }
 
-    /// The columns that a question needs a text for.
+    /// Returns the columns that the prompt template refers to.
     pub fn columns(&self) -> &[String] {
         &self.columns
     }
 
-    /// The tokens of a question with these texts in the places of its columns, in their order.
+    /// Tokenizes the prompt template, filled with one text per column in column order.
     pub fn question(&self, cells: &[String]) -> Vec<u32> {
         let mut row = Row::default();
         row.start(1, self.columns.len());
@@ -58,14 +57,14 @@ impl Asking {
         Some(self.conversations.as_ref()?.question(messages, &self.tokenizer))
     }
 
-    /// The tokens of a text to go on from.
+    /// Tokenizes a text for the model to continue.
     pub fn beginning(&self, text: &str) -> Vec<u32> {
         let mut tokens = vec![self.tokenizer.separator()];
         self.tokenizer.encode(text, &mut tokens);
         tokens
     }
 
-    /// The tokens with which an answer ends; none where answers end with the context.
+    /// Returns the tokens that end an answer. The slice is empty if answers run to the end of the context.
     pub fn end(&self) -> &[u32] {
         self.answers.end()
     }

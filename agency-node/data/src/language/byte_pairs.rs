@@ -1,9 +1,7 @@
-//! A tokenizer of byte-level pairs (Sennrich et al. 2016; bytes as in GPT-2), learned from text that anybody may
-//! see.
+//! Trains a byte-level BPE tokenizer (Sennrich et al. 2016; bytes as in GPT-2) on public text.
 //!
-//! A tokenizer's file repeats words of the text that it was made from. So that text must not be an agency's: it is
-//! what a released model writes (Bagdasaryan et al. 2022, "Training a tokenizer for free with private federated
-//! learning"). Knows no model.
+//! A tokenizer file contains words of its training text, so that text must not be an agency's. It is instead generated
+//! by a released model (Bagdasaryan et al. 2022, "Training a tokenizer for free with private federated learning").
 
 use tokenizers::models::bpe::{BPE, BpeTrainerBuilder};
 use tokenizers::normalizers::NormalizerWrapper;
@@ -15,17 +13,17 @@ use crate::error::DataError;
 /// The token that ends a text.
 pub const END: &str = "<|endoftext|>";
 
-/// Fewest tokens: every byte and the one that ends a text.
+/// The minimum vocabulary size: all 256 bytes and the end-of-text token.
 pub const LEAST: u32 = 257;
 
-/// A tokenizer.
+/// A trained BPE tokenizer.
 #[derive(Debug)]
 pub struct BytePairs {
     /// The text of a `tokenizer.json`.
     pub json: String,
-    /// Its tokens: fewer than were asked for where the texts have no more pairs that come twice.
+    /// The vocabulary size. It is smaller than requested if no further pair occurs twice in the texts.
     pub vocabulary: u32,
-    /// Tokens that the texts become.
+    /// The number of tokens in the encoded training texts.
     pub tokens: u64,
 }
 
@@ -35,7 +33,7 @@ pub struct BytePairs {
 /// [`DataError::Tokenizer`] if that is fewer than [`LEAST`], or the library fails.
 pub fn learn(texts: &[String], vocabulary: u32) -> Result<BytePairs, DataError> {
     if vocabulary < LEAST {
-        let problem = format!("{vocabulary} tokens: bytes alone and the end of a text are {LEAST}");
+        let problem = format!("{vocabulary} tokens: the byte tokens and the end-of-text token already need {LEAST}");
         return Err(DataError::Tokenizer { problem });
     }
     let wrong = |e: tokenizers::Error| DataError::Tokenizer { problem: e.to_string() };
@@ -81,7 +79,7 @@ mod tests {
         assert!(learned.tokens <= 40 * 8, "{}", learned.tokens);
         assert_eq!(learn(&texts, 300).unwrap().json, learned.json);
         assert!(learn(&texts, 256).is_err());
-        // It is a file as a job names it, with a token that ends a text.
+        // The result is a tokenizer file that a job can use, with an end-of-text token.
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("tokenizer.json");
         std::fs::write(&path, &learned.json).unwrap();

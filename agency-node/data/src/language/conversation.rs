@@ -12,13 +12,13 @@ pub use crate::error::ConversationError;
 use crate::language::tokens::{PADDING, Tokenizer, only_read};
 use crate::language::truncation::{Fit, MAX_TOKEN_BYTES, longest_fitting, prefix, prompt_room};
 
-/// The most messages before the first answer. It bounds the text that is tokenized for one row.
+/// Maximum number of messages before the first answer. It bounds the text that is tokenized for one row.
 const MAX_LEADING_MESSAGES: usize = 16;
 
-/// A message: who wrote it, and its text.
+/// A message's role and text.
 pub type Message = (ChatRole, String);
 
-/// A token, and whether it is learned.
+/// A token, and whether it counts towards the loss.
 type Marked = (u32, bool);
 
 /// Parses `[{"role": .., "content": ..}, ..]`, or ShareGPT's `[{"from": .., "value": ..}, ..]`.
@@ -58,13 +58,13 @@ pub(crate) struct Conversations {
     format: ChatFormat,
     end: String,
     context: usize,
-    /// The tokens of each fixed text of the format, by itself.
+    /// The tokens of each fixed text of the chat format, tokenized in isolation.
     fixed: HashMap<String, Vec<u32>>,
     special: HashSet<u32>,
 }
 
 impl Conversations {
-    /// `None` if the job's texts are no conversations.
+    /// Returns `None` if the job does not train on conversations.
     pub(crate) fn from_spec(text: &TextSpec, tokenizer: &Tokenizer) -> Option<Self> {
         let (format, end) = (text.conversation.clone()?, text.end.clone().unwrap_or_default());
         Some(Self::new(format, end, text.context as usize, tokenizer))
@@ -113,7 +113,7 @@ impl Conversations {
             };
             let fits = |bytes| shortened(bytes, first + 1).is_ok_and(|t| prompt_length(&t) <= room);
             let longest = messages.iter().take(first).map(|(_, text)| text.len()).max();
-            // If the template's own text leaves no room for the messages, the end of the prompt is worth more.
+            // If the template's own text leaves no room for the messages, keep the end of the prompt instead.
             let bytes = longest_fitting(longest.unwrap_or(0), fits);
             if bytes > 0 {
                 tokens = shortened(bytes, messages.len())?;

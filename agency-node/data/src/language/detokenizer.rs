@@ -1,6 +1,4 @@
-//! Tokens as text again, by the tokenizer that a model was trained with.
-//!
-//! Knows no model and no table.
+//! Decodes tokens to text with the tokenizer that a model was trained with.
 
 use tributary_job::spec::{TextSpec, TokenizerSpec};
 
@@ -9,19 +7,19 @@ use crate::error::DataError;
 use crate::language::token_file::Form;
 use crate::language::tokens::Tokenizer;
 
-/// A tokenizer, read backwards.
+/// A decoder from tokens to text.
 #[derive(Debug)]
 pub struct Detokenizer {
     tokenizer: Tokenizer,
-    /// The listed characters, if that is what tokens are.
+    /// The alphabet of a character tokenizer; empty for other tokenizers.
     characters: Vec<char>,
 }
 
 impl Detokenizer {
-    /// As the specification says; a tokenizer's file is looked for among the assets.
+    /// Creates a decoder from a text specification. A tokenizer file is looked up in `assets`.
     ///
     /// # Errors
-    /// [`DataError::Tokenizer`] if a file is needed and is not there, or is not what the specification says.
+    /// [`DataError::Tokenizer`] if a required file is missing or does not match the specification.
     pub fn open(text: &TextSpec, assets: &Assets) -> Result<Self, DataError> {
         let characters = match &text.tokenizer {
             TokenizerSpec::Characters { characters } => characters.chars().collect(),
@@ -30,12 +28,12 @@ impl Detokenizer {
         Ok(Self { tokenizer: Tokenizer::new(text, Form::Windows, assets)?, characters })
     }
 
-    /// The token that stands before the first text and between two.
+    /// Returns the token that precedes the first text and separates consecutive texts.
     pub fn separator(&self) -> u32 {
         self.tokenizer.separator()
     }
 
-    /// The text of tokens; what is not a character is left out.
+    /// Decodes tokens, dropping any that do not form valid characters.
     ///
     /// # Errors
     /// [`DataError::Tokenizer`] where a file's tokenizer fails.

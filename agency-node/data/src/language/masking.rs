@@ -1,9 +1,9 @@
-//! Which tokens of a window are masked (Devlin et al. 2019, "BERT", section 3.1): a share of the tokens is to be
-//! predicted. 80 % of these become the mask token, 10 % another token, and 10 % stay.
+//! Token masking for masked language models (Devlin et al. 2019, "BERT", section 3.1). A fraction of the tokens is
+//! selected for prediction. Of these, 80 % become the mask token, 10 % a random token, and 10 % are unchanged.
 //!
-//! The choice is a function of the window and of a salt made from the model's parameters: nobody draws a
-//! random number, one record's gradient depends on that record and the parameters alone, and yet other
-//! tokens are hidden in every round. Knows no tensor and no other window.
+//! The selection is a function of the window and of a salt derived from the model's parameters, with no other
+//! randomness. A record's gradient therefore depends only on that record and the parameters, yet different tokens are
+//! masked in every round.
 
 use aws_lc_rs::digest::{Context, SHA256};
 use rand_chacha::ChaCha20Rng;
@@ -12,24 +12,24 @@ use tributary_job::spec::hidden_tokens;
 
 use crate::language::tokens::{PADDING, read_token};
 
-/// What the choice depends on besides the window.
+/// A per-round value that seeds masking together with the window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Salt([u8; 32]);
 
 impl Salt {
-    /// Of a model's parameters: another one whenever a bit of them changes.
+    /// Derives the salt from a model's parameters. It changes whenever any bit of them does.
     pub fn of(parameters: &[f32]) -> Self {
         let mut hash = Hash::new("tributary/masking/parameters/v1");
         hash.add(parameters);
         Self(hash.finish())
     }
 
-    /// Always the same, for measurements that are to be compared.
+    /// Returns a constant salt, for evaluations that must be comparable.
     pub fn fixed() -> Self {
         Self([0; 32])
     }
 
-    /// Seed of what is drawn for a row.
+    /// Derives a random seed for a row. `purpose` is a domain separator.
     pub(crate) fn of_row(&self, purpose: &str, row: &[f32]) -> [u8; 32] {
         let mut hash = Hash::new(purpose);
         hash.context.update(&self.0);
@@ -38,7 +38,7 @@ impl Salt {
     }
 }
 
-/// Tells records apart by their numbers.
+/// Returns a hash that identifies a record by its values.
 pub fn fingerprint(record: &[f32]) -> [u8; 32] {
     let mut hash = Hash::new("tributary/masking/record/v1");
     hash.add(record);
@@ -48,21 +48,21 @@ pub fn fingerprint(record: &[f32]) -> [u8; 32] {
 /// A window with masked tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MaskedWindow {
-    /// What the model reads, up to where the text ends.
+    /// The model's input tokens, without padding.
     pub tokens: Vec<u32>,
-    /// Places of the masked tokens to predict, and the tokens; none where none may be masked.
+    /// The position and original token of each prediction target. Empty if no token may be masked.
     pub targets: Vec<(usize, u32)>,
 }
 
-/// Masks `share` of the tokens of a row: the places of a window, then the number of the mask token. `None`
-/// if the row holds anything but tokens of the vocabulary and, after them, padding.
+/// Masks the fraction `share` of a row's tokens. The row holds a window followed by the mask token's ID. Returns `None`
+/// unless the window consists of vocabulary tokens followed by padding.
 pub fn mask(row: &[f32], vocabulary: usize, share: f64, salt: &Salt) -> Option<MaskedWindow> {
     let (last, window) = row.split_last()?;
     let (mask, _) = read_token(*last, vocabulary).filter(|(_, open)| *open)?;
     let mut tokens = read(row, vocabulary)?;
     let mut open: Vec<usize> = (0..tokens.len()).filter(|place| window[*place] >= 0.0).collect();
     let mut rng = ChaCha20Rng::from_seed(salt.of_row("tributary/masking/window/v1", row));
-    // The first steps of a shuffle.
+    // A partial Fisher-Yates shuffle.
     let count = hidden_tokens(share, open.len());
     for i in 0..count {
         let other = i + below(&mut rng, open.len() - i);
@@ -81,7 +81,7 @@ pub fn mask(row: &[f32], vocabulary: usize, share: f64, salt: &Salt) -> Option<M
     Some(MaskedWindow { tokens, targets })
 }
 
-/// The tokens of a row as they are; `None` as [`mask`].
+/// Returns a row's tokens without masking, or `None` for an invalid window as in [`mask`].
 pub fn read(row: &[f32], vocabulary: usize) -> Option<Vec<u32>> {
     let (_, window) = row.split_last()?;
     let tokens = window.iter().map_while(|value| read_token(*value, vocabulary));
@@ -90,7 +90,7 @@ pub fn read(row: &[f32], vocabulary: usize) -> Option<Vec<u32>> {
     rest.all(|value| *value == PADDING).then_some(tokens)
 }
 
-/// A token that is neither of these, if there is one.
+/// Samples a token other than `a` and `b`, if the vocabulary has one.
 fn another(rng: &mut ChaCha20Rng, vocabulary: usize, [a, b]: [u32; 2]) -> Option<u32> {
     let excluded = if a == b { 1 } else { 2 };
     let others = vocabulary.checked_sub(excluded).filter(|others| *others > 0)?;
@@ -102,7 +102,7 @@ fn another(rng: &mut ChaCha20Rng, vocabulary: usize, [a, b]: [u32; 2]) -> Option
     Some(token)
 }
 
-/// Uniform below a count, up to a bias of `count / 2^64`.
+/// Samples uniformly from `0..count`, up to a bias of `count / 2^64`.
 fn below(rng: &mut ChaCha20Rng, count: usize) -> usize {
     ((u128::from(rng.next_u64()) * count as u128) >> 64) as usize
 }
@@ -143,7 +143,7 @@ mod tests {
 
     const MASK: u32 = 50;
 
-    /// Twenty tokens, of which the first and the last are only read, and four places of padding.
+    /// Twenty tokens, of which the first and the last are input-only, and four positions of padding.
     fn row(first: u32) -> Vec<f32> {
         let mut row: Vec<f32> = (0..20).map(|i| ((first + i * 7) % 50) as f32).collect();
         row[0] = only_read(first % 50);
@@ -188,7 +188,7 @@ mod tests {
         let mut moved = parameters.clone();
         moved[2999] = -moved[2999];
         assert_ne!(salt, Salt::of(&moved));
-        // Nearly all choices differ: by the parameters and by the window.
+        // The masked positions nearly always change with the parameters and with the window.
         let places = |row: &[f32], salt: &Salt| -> Vec<usize> {
             of(row, salt).targets.iter().map(|(at, _)| *at).collect()
         };
@@ -218,7 +218,7 @@ mod tests {
         assert_eq!(empty, MaskedWindow::default());
         let separators = of(&[only_read(3), only_read(4), PADDING, 50.0]).unwrap();
         assert_eq!((separators.tokens, separators.targets), (vec![3, 4], vec![]));
-        // The smallest vocabulary there is: nothing but the mask can stand for a token.
+        // In the smallest possible vocabulary, only the mask token can replace a token.
         for i in 0..50 {
             let two = mask(&[0.0, 1.0], 2, 0.5, &Salt::of(&[i as f32])).unwrap();
             assert!(two.targets == [(0, 0)] && two.tokens[0] <= 1);

@@ -1,7 +1,7 @@
-//! Rows with a prompt: what a language model reads first, and the answer that it learns.
+//! Encodes prompt and answer pairs. The prompt is input only, and the loss covers the answer.
 //!
-//! Special tokens stand in the job's own words alone; in a cell their names are text. A record is its row and nothing else.
-//! Knows no table and no model.
+//! Special tokens are recognised only in the job's template; in a cell, their names are plain text. Each record depends
+//! only on its own row.
 
 use tributary_job::spec::{PromptPart, TextSpec};
 
@@ -10,18 +10,18 @@ use crate::language::truncation::{Fit, MAX_TOKEN_BYTES, longest_fitting, prefix,
 use crate::source::{Cell, Row};
 use crate::table::bad_rows::RowProblem;
 
-/// A piece of a prompt.
+/// A segment of a prompt template.
 #[derive(Debug)]
 pub(crate) enum Piece {
     /// A special token.
     Token(u32),
     /// Text.
     Text(String),
-    /// The cell at this place of a row.
+    /// The cell at this column index.
     Cell(usize),
 }
 
-/// What stands around the answers of a job.
+/// Encodes rows with a job's prompt template and end marker.
 #[derive(Debug)]
 pub(crate) struct Answers {
     context: usize,
@@ -34,7 +34,7 @@ pub(crate) struct Answers {
 }
 
 impl Answers {
-    /// Of a job whose rows have these columns.
+    /// Creates the encoder for a job whose rows have these columns.
     pub(crate) fn new(text: &TextSpec, tokenizer: &Tokenizer, columns: &[String]) -> Self {
         let of = |part| match part {
             PromptPart::Text(text) => tokenizer.pieces(text),
@@ -46,7 +46,7 @@ impl Answers {
                 .collect(),
         };
         let mut prompt: Vec<Piece> = text.prompt_parts().into_iter().flat_map(of).collect();
-        // Whoever asks the model later has what the tokenizer puts before a text.
+        // Add the tokenizer's leading special tokens, because they will also be present at inference time.
         if !matches!(prompt.first(), Some(Piece::Token(_))) {
             let before = tokenizer.before().iter().map(|token| Piece::Token(*token));
             prompt.splice(0..0, before);
@@ -75,17 +75,17 @@ impl Answers {
         }
     }
 
-    /// Bytes of a cell that can matter: what is cut off anyway is not read first.
+    /// Returns the maximum bytes of a cell to tokenize. Anything longer would be truncated anyway.
     fn longest(&self) -> usize {
         self.context.saturating_mul(MAX_TOKEN_BYTES)
     }
 
-    /// What is learned behind each answer.
+    /// Returns the end marker, which follows each answer and counts towards the loss.
     pub(crate) fn end(&self) -> &[u32] {
         &self.end
     }
 
-    /// The tokens of a row's prompt, at least one: the first of an answer needs one before it.
+    /// Tokenizes a row's prompt. The result is never empty, because the answer's first token needs a predecessor.
     pub(crate) fn question(
         &self,
         row: &Row,
@@ -94,8 +94,8 @@ impl Answers {
         self.encode_prompt(row, self.longest(), tokenizer)
     }
 
-    /// As [`Self::question`], with at most `max_bytes` of each cell. What stands between two special tokens is read as one
-    /// text.
+    /// Like [`Self::question`], with at most `max_bytes` of each cell. The text between two special tokens is tokenized
+    /// as a whole.
     fn encode_prompt(
         &self,
         row: &Row,
@@ -131,7 +131,7 @@ impl Answers {
 
     /// Writes the `context + 1` values of a row with this answer; `None` if the answer has no tokens.
     ///
-    /// A prompt that is too long keeps the job's own words, and its longest cells lose their ends.
+    /// A prompt that is too long keeps the template's text, and its longest cells are truncated.
     pub(crate) fn encode(
         &self,
         row: &Row,
@@ -155,7 +155,7 @@ impl Answers {
         if cuts_prompt && !self.prefers_answer {
             let shortened = |bytes| self.encode_prompt(row, bytes, tokenizer);
             let fits = |bytes| shortened(bytes).is_ok_and(|prompt| prompt.len() <= room);
-            // If the job's own words leave no room for the cells, the end of the prompt is worth more.
+            // If the template leaves no room for the cells, keep the end of the prompt instead.
             let bytes = longest_fitting(self.longest(), fits);
             if bytes > 0 {
                 prompt = shortened(bytes)?;
@@ -172,7 +172,7 @@ impl Answers {
     }
 }
 
-/// All of a cell's text, or its number as one.
+/// Returns a cell's untrimmed text. A numeric cell is formatted as text.
 pub(crate) fn whole_cell<'a>(
     row: &'a Row,
     at: usize,
@@ -193,7 +193,7 @@ pub(super) mod tests {
     use super::*;
     use crate::Dataset;
 
-    /// A row of byte tokens as text. What is only read stands in capitals.
+    /// Renders a row of byte tokens as text, with input-only tokens in upper case.
     pub(in crate::language) fn letters(row: &[f32]) -> String {
         let letter = |v: &f32| match *v {
             PADDING => '_',

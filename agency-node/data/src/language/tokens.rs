@@ -1,6 +1,6 @@
-//! Text as numbers: tokens of bytes, of listed characters or of a tokenizer's file, and windows of them.
+//! Tokenization by bytes, listed characters or a tokenizer file, and the splitting of tokens into windows.
 //!
-//! Everything follows from the specification and the text at hand. Knows no table, person or model.
+//! The result depends only on the specification and the given text.
 
 use std::collections::HashMap;
 
@@ -11,15 +11,16 @@ use crate::error::DataError;
 use crate::language::prompts::Piece;
 use crate::language::token_file::{Form, TokenFile};
 
-/// Stands in a window where its text has ended.
+/// The value that fills a window after the end of its text.
 pub const PADDING: f32 = -1.0;
 
-/// How a window represents a token that is read and never learned; its number is exact.
+/// Encodes an input-only token, which the model reads but never predicts, as an exact negative value.
 pub fn only_read(token: u32) -> f32 {
     PADDING - 1.0 - token as f32
 }
 
-/// The token that a value of a window stands for, and whether it may be learned; `None` if it is none of a vocabulary.
+/// Decodes a window value to its token and whether it can be a prediction target. Returns `None` if the value is not a
+/// token of the vocabulary.
 pub fn read_token(value: f32, vocabulary: usize) -> Option<(u32, bool)> {
     let open = value >= 0.0;
     let number = if open { value } else { PADDING - 1.0 - value };
@@ -32,14 +33,14 @@ pub fn read_token(value: f32, vocabulary: usize) -> Option<(u32, bool)> {
 pub(crate) enum Tokenizer {
     /// Bytes of UTF-8.
     Bytes,
-    /// Number of each listed character.
+    /// The token ID of each listed character.
     Characters(HashMap<char, u32>),
-    /// As a file says.
+    /// A Hugging Face `tokenizer.json`.
     File(Box<TokenFile>),
 }
 
 impl Tokenizer {
-    /// As the specification says.
+    /// Creates the tokenizer that the specification names.
     ///
     /// # Errors
     /// As [`TokenFile::open`].
@@ -56,7 +57,7 @@ impl Tokenizer {
         })
     }
 
-    /// The token before the first text, between two and after the last: a line feed, or what ends a text.
+    /// Returns the token before, between and after texts: a line feed or the end-of-text token.
     pub(crate) fn separator(&self) -> u32 {
         match self {
             Self::Characters(numbers) => {
@@ -75,7 +76,7 @@ impl Tokenizer {
         }
     }
 
-    /// A job's own words, in which special tokens may stand by their names.
+    /// Splits template text into plain text and the special tokens that it names.
     pub(crate) fn pieces(&self, text: &str) -> Vec<Piece> {
         match self {
             Self::File(file) => file.pieces(text),
@@ -83,7 +84,7 @@ impl Tokenizer {
         }
     }
 
-    /// Appends the tokens of a job's own words.
+    /// Appends the tokens of template text, recognising special tokens by name.
     pub(crate) fn encode_template(&self, text: &str, out: &mut Vec<u32>) {
         for piece in self.pieces(text) {
             match piece {
@@ -94,7 +95,7 @@ impl Tokenizer {
         }
     }
 
-    /// Whether a text's first word becomes what it would be behind a space.
+    /// Returns whether the first word of a text is tokenized as if a space preceded it.
     pub(crate) fn begins_with_space(&self) -> bool {
         match self {
             Self::File(file) => file.begins_with_space(),
@@ -102,11 +103,11 @@ impl Tokenizer {
         }
     }
 
-    /// The token that stands for a hidden one.
+    /// Returns the mask token.
     fn mask(&self) -> u32 {
         match self {
             Self::Bytes => 256,
-            // After the listed ones and the one for the rest.
+            // The ID follows those of the listed characters and the unknown-character token.
             Self::Characters(numbers) => numbers.len() as u32 + 1,
             Self::File(file) => file.mask(),
         }
@@ -141,21 +142,21 @@ pub(crate) fn windows(tokens: &[u32], context: usize, mut window: impl FnMut(&[f
     }
 }
 
-/// Windows of which tokens will be hidden, `context` places and the mask token.
+/// Builds windows for a masked language model: `context` positions followed by the mask token's ID.
 ///
-/// Each token is in one window. What a tokenizer's file puts around a text stands around each window.
-/// These and separators are read and never hidden ([`only_read`]).
+/// Each token is in exactly one window. The special tokens that the tokenizer puts around a text surround each window.
+/// They and the separators are input-only and never masked ([`only_read`]).
 #[derive(Debug)]
 pub(crate) struct MaskedWindows {
     context: usize,
     separator: u32,
     mask: f32,
-    /// What stands before and after a window's text.
+    /// The special tokens before and after each window's text.
     around: [Vec<f32>; 2],
 }
 
 impl MaskedWindows {
-    /// By this tokenizer.
+    /// Creates the window builder for this tokenizer.
     ///
     /// # Errors
     /// [`DataError::Tokenizer`] if the context has no room for a text's own tokens.
@@ -169,14 +170,14 @@ impl MaskedWindows {
         };
         let special = around.iter().map(Vec::len).sum::<usize>();
         if special >= context {
-            let problem = format!("puts {special} tokens around a text, the context is {context}");
+            let problem = format!("adds {special} special tokens to each text, but the context length is {context}");
             return Err(DataError::Tokenizer { problem });
         }
         let (separator, mask) = (tokenizer.separator(), tokenizer.mask() as f32);
         Ok(Self { context, separator, mask, around })
     }
 
-    /// Cuts texts with a separator before, between and after them.
+    /// Splits tokens into windows. The input has a separator before, between and after its texts.
     pub(crate) fn cut(&self, tokens: &[u32], mut window: impl FnMut(&[f32])) {
         let [before, after] = &self.around;
         let own = tokens.get(1..tokens.len().saturating_sub(1)).unwrap_or_default();
@@ -242,7 +243,7 @@ mod tests {
             cutter.cut(&[s, 1, 0, s, 1, 1, s], |row| rows.push(row.to_vec()));
             let read = -2.0 - separator as f32;
             assert_eq!(rows, [vec![1.0, 0.0, read, mask], vec![1.0, 1.0, PADDING, mask]]);
-            // A text of nothing has no window.
+            // An empty text has no window.
             cutter.cut(&[s, s], |_| panic!("a window of nothing"));
             cutter.cut(&[], |_| panic!("a window of nothing"));
         }

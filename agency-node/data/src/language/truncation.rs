@@ -1,22 +1,23 @@
-//! How a prompt and an answer share a context that is too short for both.
+//! Truncation of a prompt and an answer that together exceed the context.
 
-/// The most bytes that a token stands for in practice. Text beyond `context` times this is not tokenized.
+/// The practical maximum of bytes per token. Text beyond `context` times this is not tokenized.
 pub(crate) const MAX_TOKEN_BYTES: usize = 32;
 
-/// What was cut from a record.
+/// Records which parts of a record were truncated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Fit {
     pub cuts_prompt: bool,
     pub cuts_answer: bool,
 }
 
-/// The tokens that a prompt may take of a row of `context + 1`: what the answer leaves, and at least half.
+/// Returns the token limit for a prompt in a row of `context + 1`: the space that the answer leaves, but at least half
+/// of the row.
 pub(crate) fn prompt_room(context: usize, answer_tokens: usize) -> usize {
     let row = context + 1;
     row.saturating_sub(answer_tokens.max(1)).max(row / 2)
 }
 
-/// The beginning of a text, of at most so many bytes.
+/// Returns the longest prefix of `text` that has at most `bytes` bytes.
 pub(crate) fn prefix(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }

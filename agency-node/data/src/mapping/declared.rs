@@ -1,4 +1,4 @@
-//! What a mapping declares about the formats of a file. A declaration always wins over what a survey infers.
+//! Column formats that a mapping declares. A declared format always overrides one that is inferred at registration.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A mapping as it is written. Unknown fields are refused.
+//! The TOML structure of a mapping file. Unknown fields are rejected.
 
 use std::collections::BTreeMap;
 
@@ -8,25 +8,25 @@ use serde::Deserialize;
 use crate::source::column_format::ColumnFormat;
 use crate::source::{ColumnType, Field, Format, Quoting, Shape, TextRule};
 
-/// The whole file.
+/// A mapping file.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Fields {
-    /// How the file is written.
+    /// The format of the data file.
     #[serde(default)]
     pub file: File,
-    /// Texts that mean that a cell is missing, in every column.
+    /// Missing-value codes that apply to every column.
     #[serde(default)]
     pub missing: Vec<String>,
-    /// Which rows count.
+    /// A filter expression. Only rows for which it is true are used.
     pub rows: Option<String>,
-    /// Whether columns without a rule can be asked for; `keep` if left out.
+    /// Whether jobs may use columns that have no rule; `keep` if left out.
     #[serde(default)]
     pub unmapped: Unmapped,
-    /// What a file looked like when it was registered; `dataset add` writes it.
+    /// The file format that was detected at registration. `dataset add` writes this section.
     #[serde(default)]
     pub found: DetectedFormat,
-    /// How columns of the file, by their names there, are written, where their cells alone do not say.
+    /// Formats of source columns whose cells are ambiguous, by their names in the file.
     #[serde(default)]
     pub written: BTreeMap<String, ColumnFormat>,
     /// One rule per column of the job.
@@ -34,15 +34,15 @@ pub(super) struct Fields {
     pub columns: BTreeMap<String, Column>,
 }
 
-/// How the file is written.
+/// The format of the data file.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
-    /// Its format, if its name does not say.
+    /// The file format, if the file name does not indicate it.
     pub format: Option<Format>,
-    /// What separates the cells of a CSV file; its header says so if this is left out.
+    /// The delimiter of a CSV file; detected from the header if left out.
     pub delimiter: Option<char>,
-    /// The encoding of text that is neither UTF-8 nor marked: `windows-1252`.
+    /// The text encoding, such as `windows-1252`, if the file is not UTF-8 and has no byte order mark.
     pub encoding: Option<String>,
     /// The time zone for times that have an offset from UTC: `America/New_York`; UTC if left out.
     pub timezone: Option<String>,
@@ -60,36 +60,38 @@ pub(super) struct File {
     pub columns: Option<Vec<String>>,
     /// With `false`, registration infers no decimal marks, date patterns or truth values: only declared ones apply.
     pub infer_formats: Option<bool>,
-    /// What the images of a folder become.
+    /// The shape to which the images of a folder are converted.
     pub picture: Option<Shape>,
 }
 
-/// What a file looked like when it was registered.
+/// The file format that was detected at registration.
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DetectedFormat {
-    /// Lines above the header of a CSV file: a title, remarks.
+    /// Number of lines, such as a title or notes, above the header of a CSV file.
     pub lines_above: Option<usize>,
-    /// Lines of the header.
+    /// Number of header lines.
     pub header_lines: Option<usize>,
     /// How a CSV file quotes its texts. Takes precedence over `multiline` and `texts`.
     pub quoting: Option<Quoting>,
-    /// Whether texts in quotation marks go over several lines.
+    /// Whether quoted cells span several lines.
     pub multiline: Option<bool>,
-    /// How rows are told from the lines of such texts, so that a mark too many costs its own row.
+    /// The rule that distinguishes new rows from continuation lines of a quoted cell, so that a stray quotation mark
+    /// affects only its own row.
     pub texts: Option<TextRule>,
-    /// What columns were: since then one cell may have changed how a program writes a whole column.
+    /// The column types at registration. They are stored because one new cell can change how an exporting program
+    /// writes a whole column.
     pub types: Option<BTreeMap<String, ColumnType>>,
     /// The encoding of JSON lines or fixed-width text.
     pub encoding: Option<String>,
     /// The columns of a folder of Parquet files.
     pub columns: Option<Vec<String>>,
-    /// Where in a workbook or archive the table was.
+    /// The table's location in a workbook or archive.
     #[serde(default)]
     pub part: DetectedPart,
 }
 
-/// Where in a workbook or archive the table was when it was registered.
+/// The table's location in a workbook or archive at registration.
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DetectedPart {
@@ -99,45 +101,45 @@ pub(super) struct DetectedPart {
     pub member: Option<String>,
 }
 
-/// What happens to columns of the file that no rule makes.
+/// The treatment of source columns that have no rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Unmapped {
-    /// A job may use them under their own names.
+    /// A job may use unmapped columns under their original names.
     #[default]
     Keep,
-    /// They are out of reach.
+    /// Jobs cannot use them.
     Hide,
 }
 
-/// One rule.
+/// The rule that defines one column.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Column {
-    /// The column of the file.
+    /// The source column in the file.
     pub from: Option<String>,
-    /// Or what is computed from columns of the file.
+    /// An expression over source columns, as an alternative to `from`.
     pub expr: Option<String>,
-    /// More texts that mean missing.
+    /// Additional missing-value codes for this column.
     #[serde(default)]
     pub missing: Vec<String>,
-    /// How the file writes dates.
+    /// The date pattern of the source column.
     pub date: Option<String>,
     /// The first of the hundred years that `YY` in `date` may mean.
     pub first_year: Option<u16>,
-    /// What the file writes before the decimals, `.` or `,`; the same as under `written`.
+    /// The decimal mark, `.` or `,`; the same setting as under `written`.
     pub decimal: Option<char>,
-    /// A code table.
+    /// A code table from source values to the values that jobs see.
     pub values: Option<BTreeMap<String, String>>,
-    /// What a code that is not in the table becomes; missing without either.
+    /// The value for codes that are not in the table. Without this or `keep_others`, they become missing.
     pub default: Option<String>,
-    /// Whether a code that is not in the table stays as it is.
+    /// Whether codes that are not in the table are kept unchanged.
     #[serde(default)]
     pub keep_others: bool,
-    /// A conversion by name: `"F -> C"`.
+    /// A named unit conversion, such as `"F -> C"`.
     pub unit: Option<String>,
-    /// A factor.
+    /// A factor by which values are multiplied.
     pub scale: Option<f64>,
-    /// What is added after the factor.
+    /// A constant that is added after `scale` is applied.
     pub offset: Option<f64>,
 }

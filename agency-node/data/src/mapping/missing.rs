@@ -1,20 +1,20 @@
-//! Codes that mean that a cell is missing: texts, and numbers however they are written.
+//! Missing-value codes, matched by text and, for numbers, by value in any notation.
 
 use crate::source::{Cell, Number, Row};
 use tributary_value::number;
 
-/// What an owner has written for missing cells.
+/// The missing-value codes that a mapping declares.
 #[derive(Debug, Clone, Default)]
 pub(super) struct MissingCodes {
     texts: Vec<String>,
-    /// The numbers among them.
+    /// The values of the numeric codes.
     numbers: Vec<f64>,
-    /// Whether these are whole ones, written without a fraction.
+    /// Whether all numeric codes are integers written without a fraction.
     are_whole: bool,
 }
 
 impl MissingCodes {
-    /// Codes as they are written.
+    /// Parses the declared codes.
     pub(super) fn new(texts: Vec<String>) -> Self {
         let texts: Vec<String> = texts.iter().map(|text| text.trim().to_owned()).collect();
         let numbers = texts.iter().map(String::as_bytes).filter(|text| is_number(text));
@@ -22,7 +22,7 @@ impl MissingCodes {
         Self { numbers: numbers.filter_map(number::parse).collect(), are_whole, texts }
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no codes.
     pub(super) fn is_empty(&self) -> bool {
         self.texts.is_empty()
     }
@@ -37,7 +37,7 @@ impl MissingCodes {
         self.texts.iter().any(|code| code.as_bytes() == text)
     }
 
-    /// Whether a cell is the number of a code, as `-99.0` is that of `-99`.
+    /// Returns whether a cell equals a code numerically, as `-99.0` equals `-99`.
     pub(super) fn has_number(&self, row: &Row, at: usize) -> bool {
         let may_be = || match row.cell(at) {
             Cell::Text(text) if self.are_whole && row.meaning(at).is_none() => {
@@ -51,7 +51,7 @@ impl MissingCodes {
             && matches!(row.number(at), Number::Finite(number) if self.numbers.contains(&number))
     }
 
-    /// Takes cells away whose text is a code.
+    /// Clears the cells whose text is a code.
     pub(super) fn blank(&self, row: &mut Row) {
         if self.is_empty() {
             return;
@@ -64,8 +64,8 @@ impl MissingCodes {
         }
     }
 
-    /// Takes the number of a code away from cells that write it otherwise. Their text stays: where texts are read,
-    /// `9.0` may be something else than `9`.
+    /// Marks the numeric value as missing in cells that equal a code in another notation. Their text is kept, because
+    /// as a category `9.0` may differ from `9`.
     pub(super) fn blank_numbers(&self, row: &mut Row) {
         if self.numbers.is_empty() {
             return;
@@ -78,8 +78,8 @@ impl MissingCodes {
     }
 }
 
-/// Whether a text is a number as codes are: `007` may be a text, and `99 %` or `yes`, which are read as numbers, mean
-/// no code.
+/// Returns whether a text can be compared with codes numerically. `007` may be an identifier, and `99 %` and `yes`
+/// parse as numbers but never match a code.
 fn is_number(text: &[u8]) -> bool {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     text.last().is_some_and(u8::is_ascii_digit) && !matches!(digits, [b'0', b'0'..=b'9', ..])
@@ -90,8 +90,8 @@ fn mark(text: &[u8]) -> Option<u8> {
     text.iter().copied().find(|byte| !byte.is_ascii_digit() && *byte != b'-')
 }
 
-/// Whether a text may be a whole number that is written otherwise than a code. Most cells are not, and reading each as a
-/// number once more takes a tenth of the time of a large table.
+/// Returns whether a text could be an integer in a non-plain notation. This pre-check rules out most cells; parsing
+/// each again would take a tenth of the time for a large table.
 fn may_be_whole(text: &[u8]) -> bool {
     match mark(text) {
         None => false,

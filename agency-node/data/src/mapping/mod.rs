@@ -1,11 +1,9 @@
-//! How one agency's table becomes the table that a job describes: names, units, codes, dates,
-//! missing values, derived columns and which rows count.
+//! Mappings, which translate an agency's table to the one that a job describes: names, units, codes, dates, missing
+//! values, derived columns and a row filter.
 //!
-//! Every agency names things its own way, and a job is one text for all of them; a mapping is the
-//! agency's side, written by the owner and never sent. It works on one row at a time and on nothing
-//! else, so that a record more or less changes nothing about the others: what bounds a record's
-//! influence holds after a mapping as before. Knows no job but its columns' names, no model and no
-//! file.
+//! Agencies have different conventions, while a job is the same for all. The data's owner writes the mapping, and it is
+//! never sent. A mapping transforms each row independently, so adding or removing a record affects no other and
+//! sensitivity bounds still hold. This module uses only a job's column names, and does no file access.
 
 mod declared;
 mod expression;
@@ -38,10 +36,10 @@ use crate::source::{
 };
 use tributary_value::matching::fold;
 
-/// Largest text of a mapping, bytes.
+/// Maximum size of a mapping file in bytes.
 const MAX_LENGTH: usize = 4 << 20;
 
-/// A checked mapping.
+/// A validated mapping.
 #[derive(Debug, Clone, Default)]
 pub struct Mapping {
     format: Option<Format>,
@@ -54,7 +52,7 @@ pub struct Mapping {
     stored_encoding: Option<&'static Encoding>,
     types: ColumnTypes,
     encoding: Option<&'static Encoding>,
-    /// Which clock moments are told by; `None` if nobody has said so.
+    /// The time zone in which timestamps are interpreted, if one is declared.
     zone: Option<Zone>,
     picture: Option<Shape>,
     written: BTreeMap<String, ColumnFormat>,
@@ -65,15 +63,15 @@ pub struct Mapping {
 }
 
 impl Mapping {
-    /// What the file may hold, as a schema.
+    /// Returns the JSON schema of a mapping file.
     pub fn schema() -> schemars::Schema {
         schemars::schema_for!(Fields)
     }
 
-    /// Reads and checks the text of a mapping.
+    /// Parses and validates a mapping.
     ///
     /// # Errors
-    /// Which rule is wrong, and how.
+    /// An error that names the invalid rule and the problem.
     pub fn parse(text: &str) -> Result<Self, MappingError> {
         if text.len() > MAX_LENGTH {
             return Err(MappingError::new(
@@ -86,13 +84,13 @@ impl Mapping {
         })?;
         let delimiter = fields.file.delimiter.map(single_byte).transpose()?;
         if delimiter.is_some() && fields.file.format.is_some_and(|f| f != Format::Csv) {
-            let problem = "a delimiter has no meaning without format = \"csv\"";
+            let problem = "a delimiter requires format = \"csv\"";
             return Err(MappingError::new("file.delimiter", problem));
         }
         let layout = fields.file.layout.map(Layout::try_from).transpose();
         let layout = layout.map_err(|problem| MappingError::new("file.layout", problem))?;
         if layout.is_some() && fields.file.format.is_some_and(|f| f != Format::Fixed) {
-            let problem = "a layout has no meaning without format = \"fixed\"";
+            let problem = "a layout requires format = \"fixed\"";
             return Err(MappingError::new("file.layout", problem));
         }
         let (sheet, member) = (fields.file.sheet, fields.file.member);
@@ -108,7 +106,8 @@ impl Mapping {
             let error = |problem| MappingError::new(format!("written.{name}"), problem);
             written.check().map_err(error)?;
         }
-        // Before this was kept functions of texts got days as they stand in the file.
+        // For datasets registered before column types were stored, text functions receive dates as the file writes
+        // them.
         let spells_days = fields.found.types.is_some();
         let mut rows = fields.rows.as_deref().map(Expression::parse).transpose();
         if let Ok(Some(rows)) = &mut rows {
@@ -151,7 +150,7 @@ impl Mapping {
         Ok(mapping)
     }
 
-    /// How a file is to be read: as the mapping says, otherwise as its name does.
+    /// Returns the options for reading a file. Settings that the mapping omits are inferred from the file name.
     pub fn reading(&self, path: &Path) -> Reading {
         let of_name = Reading::of(path);
         let by_layout = self.part.layout.as_ref().map(|_| Format::Fixed);
@@ -161,7 +160,8 @@ impl Mapping {
             part: self.part.clone().or(Part { sheet, member, ..Part::default() }),
             csv: CsvForm {
                 delimiter: self.delimiter,
-                // Before this was kept the first line with something in it was the header, and texts had any length.
+                // Defaults for older registrations: the first non-empty line is the header, and quoted cells may span
+                // any number of lines.
                 above: Some(self.found.lines_above.unwrap_or(0)),
                 header: self.found.header_lines,
                 multiline: Some(self.found.multiline.unwrap_or(true)),
@@ -178,7 +178,7 @@ impl Mapping {
         }
     }
 
-    /// Where in the file the table is, as far as `[file]` says.
+    /// Returns the table's location within the file, as declared under `[file]`.
     pub fn part(&self) -> &Part {
         &self.part
     }
@@ -188,16 +188,16 @@ impl Mapping {
         self.format.is_some()
     }
 
-    /// Whether the mapping can serve a job: what tells persons apart must keep doing so.
+    /// Checks that the mapping preserves the job's person identifiers.
     ///
     /// # Errors
-    /// If the rule of the job's person column may give two people one name. They would then be
-    /// bounded as one, and each of them could change a sum by twice what the noise covers.
+    /// If the rule for the person column could give two people the same identifier. They would then be bounded as one
+    /// privacy unit, and each could change a sum by twice the sensitivity.
     pub fn check(&self, spec: &DataSpec) -> Result<(), MappingError> {
         spec.person_column.iter().try_for_each(|person| self.check_person(person))
     }
 
-    /// As [`Mapping::check`], for a column that tells persons apart.
+    /// Like [`Mapping::check`], for the given person column.
     ///
     /// # Errors
     /// As [`Mapping::check`].
@@ -205,32 +205,31 @@ impl Mapping {
         match self.rule(person).map(|(_, rule)| rule) {
             Some(rule) if rule.merges() => Err(MappingError::new(
                 format!("columns.{person}"),
-                "the job counts persons by this column, and values, a unit, a date or an expression \
-                 other than a column's name could give two people one name: use from alone",
+                "the job counts persons by this column, and values, a unit, a date or an expression other than a \
+                 column's name could give two people the same identifier: use only from",
             )),
             _ => Ok(()),
         }
     }
 
-    /// How columns of the file are written.
+    /// Returns the column formats declared under `[written]`.
     pub fn written(&self) -> &BTreeMap<String, ColumnFormat> {
         &self.written
     }
 
-    /// Columns of the file that a column of a job is made of.
+    /// Returns the source columns from which a job's column is derived.
     pub fn inputs(&self, column: &str) -> Vec<String> {
         let rule = self.rule(column).map(|(_, rule)| rule.inputs().to_vec());
         rule.unwrap_or_else(|| vec![column.to_owned()])
     }
 
-    /// Texts that mean missing, in every column or in one.
+    /// Returns all missing-value codes, both global and per column.
     pub fn missing(&self) -> Vec<String> {
         let of_rules = self.columns.values().flat_map(Rule::missing);
         self.missing.texts().iter().chain(of_rules).cloned().collect()
     }
 
-    /// Which clock moments are told by.
-    /// Whether it names the clock of the dataset.
+    /// Returns whether the mapping declares a time zone.
     pub fn has_clock(&self) -> bool {
         self.zone.is_some()
     }
@@ -239,7 +238,7 @@ impl Mapping {
         self.zone.clone().unwrap_or_default()
     }
 
-    /// Whether rules work with moments of a column whose hours and days depend on a clock that nobody has named.
+    /// Returns whether a rule or the row filter reads this timestamp column although no time zone is declared.
     pub fn lacks_clock(&self, column: &str) -> bool {
         let key = fold(column);
         let reads = |inputs: &[String]| inputs.iter().any(|input| fold(input) == key);
@@ -248,24 +247,25 @@ impl Mapping {
         self.zone.is_none() && (of_rules() || of_rows())
     }
 
-    /// Whether only some rows count.
+    /// Returns whether the mapping has a row filter.
     pub fn filters(&self) -> bool {
         self.rows.is_some()
     }
 
-    /// Whether somebody has looked at the file already.
+    /// Returns whether the file's format was detected and stored at registration.
     pub fn knows_form(&self) -> bool {
         let DetectedFormat { lines_above, multiline, quoting, encoding, columns, .. } = &self.found;
         let knows_csv = lines_above.is_some() || multiline.is_some() || quoting.is_some();
         knows_csv || encoding.is_some() || columns.is_some()
     }
 
-    /// Whether it is known what the columns of the file were.
+    /// Returns whether the column types were stored at registration.
     pub fn knows_types(&self) -> bool {
         self.found.types.is_some()
     }
 
-    /// The rule of a column, found as columns are: a job that writes `ZIP` gets no more than one that writes `zip`.
+    /// Finds a column's rule with the same name folding as for columns, so that a job cannot bypass the rule for `zip`
+    /// by writing `ZIP`.
     fn rule(&self, column: &str) -> Option<(&String, &Rule)> {
         let alike = || {
             let key = fold(column);
@@ -274,23 +274,23 @@ impl Mapping {
         self.columns.get_key_value(column.trim()).or_else(alike)
     }
 
-    /// Name of the column that a rule makes and that is meant by this one.
+    /// Returns the name of the mapped column that `column` refers to, if a rule matches.
     pub fn made_for(&self, column: &str) -> Option<&str> {
         self.rule(column).map(|(name, _)| name.as_str())
     }
 
-    /// Names of the columns that rules make.
+    /// Returns the names of the columns that rules define.
     pub fn columns(&self) -> impl Iterator<Item = &str> {
         self.columns.keys().map(String::as_str)
     }
 }
 
 fn encoding(label: &str) -> Result<&'static Encoding, MappingError> {
-    // One that keeps a state over lines would let a record change how all later ones are read.
+    // A stateful encoding would let one record change how all later ones are decoded.
     let stateless = |encoding: &&Encoding| *encoding != encoding_rs::ISO_2022_JP;
     Encoding::for_label(label.as_bytes()).filter(stateless).ok_or_else(|| {
         let problem = format!(
-            "unknown encoding {label:?}: known are \"windows-1252\" or \"utf-16le\", for example"
+            "unknown encoding {label:?}: use a name such as \"windows-1252\" or \"utf-16le\""
         );
         MappingError::new("file.encoding", problem)
     })
@@ -299,6 +299,6 @@ fn encoding(label: &str) -> Result<&'static Encoding, MappingError> {
 fn single_byte(delimiter: char) -> Result<u8, MappingError> {
     match u8::try_from(delimiter) {
         Ok(byte) if byte.is_ascii() && !matches!(byte, b'"' | b'\r' | b'\n') => Ok(byte),
-        _ => Err(MappingError::new("file.delimiter", "one ASCII character, and no quote")),
+        _ => Err(MappingError::new("file.delimiter", "must be one ASCII character other than a quote")),
     }
 }

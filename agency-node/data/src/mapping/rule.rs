@@ -1,5 +1,5 @@
-//! One column of the job: where its cells come from and what is done to them, in this order: missing
-//! texts, date, code table, decimal comma, unit.
+//! The rule for one column of a job: its source, and the transformations that are applied in this order: missing-value
+//! codes, date pattern, code table, decimal comma, unit.
 
 use std::collections::BTreeMap;
 
@@ -13,20 +13,20 @@ use tributary_value::calendar::Pattern;
 use tributary_value::matching::{ValueIndex, is_missing};
 use tributary_value::number::with_comma;
 
-/// A checked rule.
+/// A validated rule.
 #[derive(Debug, Clone)]
 pub(super) struct Rule {
     origin: Origin,
     missing: MissingCodes,
-    /// A pattern, and the first of the hundred years that two digits may mean.
+    /// The date pattern, and the first year of the century in which two-digit years are interpreted.
     date: Option<(String, Option<u16>)>,
     codes: Option<CodeTable>,
     decimal: Option<char>,
-    /// Whether the mapping says how the column's dates are written, so that they arrive as those of the standard.
+    /// Whether `[written]` declares a date pattern for an input, whose dates then arrive in ISO 8601 form.
     pub(super) has_dates: bool,
-    /// Which clock moments are told by.
+    /// The dataset's time zone.
     pub(super) zone: Zone,
-    /// Factor and what is added afterwards.
+    /// The scale and offset of a linear conversion.
     linear: Option<(f64, f64)>,
 }
 
@@ -39,14 +39,15 @@ enum Origin {
 #[derive(Debug, Clone)]
 struct CodeTable {
     values: BTreeMap<String, String>,
-    /// Codes that a cell may mean without being written so; none where others have a meaning of their own.
+    /// An index that also matches variant spellings of the codes. It is empty if unlisted codes are kept or have a
+    /// default.
     listed: ValueIndex,
-    /// What these become, by number.
+    /// The target value of each code in `listed`.
     meanings: Vec<String>,
     others: Unlisted,
 }
 
-/// What a code that is not listed becomes.
+/// The treatment of a code that is not in the table.
 #[derive(Debug, Clone)]
 enum Unlisted {
     Missing,
@@ -55,17 +56,17 @@ enum Unlisted {
 }
 
 impl Rule {
-    /// Whether functions of texts get days in one spelling.
+    /// Sets whether text functions receive dates in canonical form.
     pub(super) fn spell_days(&mut self, spells_days: bool) {
         if let Origin::Expression(expression) = &mut self.origin {
             expression.spell_days(spells_days);
         }
     }
 
-    /// Checks what is written.
+    /// Validates the settings of the column `name` and builds its rule.
     pub(super) fn check(name: &str, fields: Column) -> Result<Self, String> {
         let origin = match (fields.from, fields.expr) {
-            (Some(_), Some(_)) => return Err("either from or expr, not both".into()),
+            (Some(_), Some(_)) => return Err("set either from or expr, not both".into()),
             (Some(from), None) if from.trim().is_empty() => return Err("from is empty".into()),
             (Some(from), None) => Origin::Column(from.trim().to_owned()),
             (None, Some(text)) => Origin::Expression(Expression::parse(&text)?),
@@ -73,7 +74,7 @@ impl Rule {
         };
         let linear = match (fields.unit, fields.scale, fields.offset) {
             (Some(_), Some(_), _) | (Some(_), _, Some(_)) => {
-                return Err("either unit, or scale and offset".into());
+                return Err("set either unit, or scale and offset".into());
             }
             (Some(unit), ..) => Some(units::conversion(&unit)?),
             (None, None, None) => None,
@@ -84,17 +85,17 @@ impl Rule {
         }
         check_date(fields.date.as_deref(), fields.first_year)?;
         if fields.date.is_some() && (linear.is_some() || fields.decimal.is_some()) {
-            return Err("a date has no unit and no decimals".into());
+            return Err("a date cannot have a unit or a decimal mark".into());
         }
         if fields.decimal.is_some_and(|mark| !matches!(mark, '.' | ',')) {
-            return Err("decimal is \".\" or \",\"".into());
+            return Err("decimal must be \".\" or \",\"".into());
         }
         let codes = match (fields.values, fields.default, fields.keep_others) {
             (None, None, false) => None,
             (None, ..) => {
-                return Err("default and keep_others have no meaning without values".into());
+                return Err("default and keep_others require values".into());
             }
-            (Some(_), Some(_), true) => return Err("either default or keep_others".into()),
+            (Some(_), Some(_), true) => return Err("set either default or keep_others, not both".into()),
             (Some(values), _, _) if values.is_empty() => return Err("values is empty".into()),
             (Some(values), default, keep) => {
                 let others = match default {
@@ -134,7 +135,7 @@ impl Rule {
         }
     }
 
-    /// Texts that mean missing.
+    /// Returns the rule's own missing-value codes.
     pub(super) fn missing(&self) -> &[String] {
         self.missing.texts()
     }
@@ -155,7 +156,7 @@ impl Rule {
         self.decimal == Some(',')
     }
 
-    /// Whether two different cells may become the same.
+    /// Returns whether the rule can map two different cells to the same value.
     pub(super) fn merges(&self) -> bool {
         let renamed = match &self.origin {
             Origin::Column(_) => true,
@@ -165,7 +166,7 @@ impl Rule {
         !renamed || changed || self.has_comma()
     }
 
-    /// Whether a cell that is not missing stays as it is.
+    /// Returns whether the rule leaves non-missing cells unchanged.
     pub(super) fn only_renames(&self) -> bool {
         matches!(self.origin, Origin::Column(_)) && !self.merges()
     }
@@ -175,8 +176,8 @@ impl Rule {
         self.codes.is_some()
     }
 
-    /// Writes the cell that the rule makes of a row whose cells `places` are its inputs; calls
-    /// `unlisted` with a code that the table does not have.
+    /// Applies the rule to the cells of `row` at `positions` and writes the result to `out`. Calls `unlisted` with a
+    /// code that is not in the code table.
     pub(super) fn apply(
         &self,
         row: &Row,
@@ -216,7 +217,7 @@ impl Rule {
                 Value::Missing => {}
                 Value::Bad if expression.lacks_date(row, places, &self.zone) => out.set_no_date(at),
                 Value::Bad => out.set_real(at, f64::NAN),
-                // The sum takes the sign off a zero.
+                // Adding 0 turns -0 into 0.
                 Value::Number(value) => self.finish(Cell::Real(value + 0.0), out, at, unlisted),
                 Value::Truth(truth) => {
                     self.finish(Cell::Integer(i64::from(truth)), out, at, unlisted);
@@ -249,8 +250,8 @@ impl Rule {
             }
             if let Some((date, first_year)) = &self.date {
                 let read = |date, year| Pattern::new(date, year).ok()?.read(text);
-                // How the column is written may be known, too, or the clock of its moments: then it holds those of the
-                // standard already.
+                // The cell is already in ISO 8601 form if a `[written]` pattern or a time zone conversion was applied
+                // to it.
                 let is_standard = self.has_dates || text.as_bytes().get(10) == Some(&b'T');
                 let found = || read("YYYY-MM-DD", None).filter(|_| is_standard);
                 let moment = read(date, *first_year).or_else(found);
@@ -281,7 +282,7 @@ impl Rule {
         };
         match (number, self.linear) {
             (Number::Missing, _) => {}
-            // Text stays what it is where the job needs no number, and is bad where it does.
+            // Non-numeric text is invalid if a unit conversion applies, and is otherwise kept.
             (Number::Bad, Some(_)) => out.set_real(at, f64::NAN),
             (Number::Finite(value), Some((scale, offset))) => {
                 out.set_real(at, value * scale + offset);
@@ -312,7 +313,7 @@ impl CodeTable {
     }
 }
 
-/// A number with a decimal comma and possibly points between the thousands.
+/// Parses a number with a decimal comma and optional points as thousands separators.
 fn with_point(text: &[u8]) -> Number {
     match std::str::from_utf8(text).ok().and_then(with_comma) {
         Some(value) => Number::Finite(value),

@@ -1,4 +1,4 @@
-//! Two agencies that name things differently and mean the same, and rules that are refused.
+//! Tests that mappings harmonise two agencies' tables, and that invalid rules are rejected.
 
 use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
 
@@ -7,7 +7,7 @@ use crate::error::DataError;
 use crate::source::{Cell, CsvTable, JsonLines, Row, Table};
 use crate::{Assets, Dataset};
 
-/// What a mapping makes of a table: cells as text, `~` for missing and `!` for not a number.
+/// Applies a mapping and renders the cells as text, with `~` for missing and `!` for NaN.
 fn mapped(mapping: &str, table: &str, columns: &[&str]) -> Result<Vec<String>, DataError> {
     let mapping = Mapping::parse(mapping)?;
     let inner = CsvTable::new(table.as_bytes(), mapping.delimiter.unwrap_or(b','))?;
@@ -75,7 +75,7 @@ fn every_kind_of_rule() {
         [
             "69 male 100 1234.5 2020-06-14 1950-06-15 east A 3 x",
             "~ ~ ~ 70.25 2020-06-14 ~ other b ~ y",
-            // The status is missing, so it cannot be said that the row is not a draft: it is left out.
+            // The status is missing, so the "not a draft" filter is unknown and the row is excluded.
             "defect",
         ]
     );
@@ -157,26 +157,26 @@ fn a_rule_that_cannot_be_is_named() {
     for (text, words) in [
         ("colums = 1", "unknown field `colums`"),
         ("[columns.age]\nfrm = \"x\"", "unknown field `frm`"),
-        ("[columns.age]\nfrom = \"x\"\nexpr = \"y\"", "columns.age: either from or expr"),
+        ("[columns.age]\nfrom = \"x\"\nexpr = \"y\"", "columns.age: set either from or expr"),
         ("[columns.age]\nunit = \"lb -> cm\"", "columns.age: unit"),
         ("[columns.age]\nunit = \"lb -> kg\"\nscale = 2.0", "either unit, or scale"),
         ("[columns.age]\nscale = 0.0", "not 0"),
         ("[columns.age]\nscale = nan", "not 0"),
-        ("[columns.age]\ndefault = \"x\"", "no meaning without values"),
+        ("[columns.age]\ndefault = \"x\"", "require values"),
         (
             "[columns.age]\nvalues = { a = \"b\" }\ndefault = \"x\"\nkeep_others = true",
             "either default",
         ),
         ("[columns.age]\nvalues = {}", "values is empty"),
         ("[columns.age]\ndate = \"DD.MM\"", "a pattern like"),
-        ("[columns.age]\ndate = \"YYYY\"\nscale = 2.0", "no unit"),
-        ("[columns.age]\ndecimal = \";\"", "decimal is"),
+        ("[columns.age]\ndate = \"YYYY\"\nscale = 2.0", "cannot have a unit"),
+        ("[columns.age]\ndecimal = \";\"", "decimal must be"),
         ("[columns.age]\nexpr = \"years(a)\"", "columns.age: years takes 2"),
         ("[columns.\" age\"]\n", "begin or end with blanks"),
-        ("rows = \"a >\"", "rows: it ends too early"),
+        ("rows = \"a >\"", "rows: the expression ends too early"),
         ("[file]\nformat = \"xml\"", "unknown variant `xml`"),
         ("[file]\ndelimiter = \"é\"", "file.delimiter"),
-        ("[file]\nformat = \"parquet\"\ndelimiter = \";\"", "no meaning without"),
+        ("[file]\nformat = \"parquet\"\ndelimiter = \";\"", "requires format"),
     ] {
         let error = Mapping::parse(text).unwrap_err().to_string();
         assert!(error.contains(words), "{text}: {error}");
@@ -190,7 +190,7 @@ fn a_column_that_the_file_lacks_is_blamed_on_its_rule() {
         |mapping: &str, column: &str| mapped(mapping, table, &[column]).unwrap_err().to_string();
     let of_rule = error("[columns.age]\nexpr = \"year(bornn)\"", "age");
     assert!(of_rule.starts_with("mapping: columns.age: "), "{of_rule}");
-    assert!(of_rule.contains("is \"born\" meant?"), "{of_rule}");
+    assert!(of_rule.contains("did you mean \"born\"?"), "{of_rule}");
     let of_rows = error("rows = \"y > 1\"", "x");
     assert!(of_rows.starts_with("mapping: rows: "), "{of_rows}");
     assert!(error("", "y").starts_with("the header has no column \"y\""));
@@ -206,12 +206,12 @@ fn a_column_is_not_taken_for_another_one_of_the_same_letters() {
         [(scaled, "y,Y\n0,5\n"), ("[columns.Y]\nfrom = \"raw\"\n", "y,raw\n0,10\n")]
     {
         let refused = mapped(mapping, table, &both).unwrap_err().to_string();
-        let words = "mapping: columns.Y: the file has a column \"y\" of its own";
+        let words = "mapping: columns.Y: the file already has a column \"y\"";
         assert!(refused.starts_with(words), "{refused}");
         let named = format!("[columns]\n\"y\" = {{}}\n{mapping}");
         assert_eq!(mapped(&named, table, &both).unwrap(), ["0 10"]);
     }
-    // Where there is one alone, or the rule reads it, both names mean the same.
+    // Both spellings refer to the same column if only one exists or the rule reads it.
     for (mapping, table) in [
         ("[columns.Y]\nfrom = \"raw\"", "raw\n10\n"),
         ("[columns.Y]\nfrom = \"y\"", "y\n10\n"),

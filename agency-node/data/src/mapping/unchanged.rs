@@ -1,4 +1,5 @@
-//! What a mapping leaves as it is, for a database that works on cells before the mapping sees them.
+//! Identifies the columns that a mapping leaves unchanged. Query pushdown needs this, because the database processes
+//! cells before the mapping is applied.
 
 use tributary_value::matching::fold;
 
@@ -6,7 +7,7 @@ use super::Mapping;
 use super::expression::Expression;
 
 impl Mapping {
-    /// The texts that mean missing in a column of a job, if it is a column of the table and nothing else is done to it.
+    /// Returns a column's missing-value codes if the mapping passes it through with no other transformation.
     pub(crate) fn codes_if_unchanged(&self, column: &str) -> Option<Vec<String>> {
         let rule = self.rule(column).map(|(_, rule)| rule);
         let inputs: Vec<String> = self.inputs(column).iter().map(|input| fold(input)).collect();
@@ -18,12 +19,12 @@ impl Mapping {
         Some(self.missing.texts().iter().chain(of_rule).cloned().collect())
     }
 
-    /// The same for every cell, and no row is dropped.
+    /// Returns a copy of the mapping whose row filter accepts every row.
     pub(crate) fn unfiltered(&self) -> Self {
         Self { rows: self.rows.as_ref().map(Expression::always), ..self.clone() }
     }
 
-    /// Columns of the table that say whether a row counts.
+    /// Returns the source columns that the row filter reads.
     pub(crate) fn filtered_by(&self) -> &[String] {
         self.rows.as_ref().map_or(&[], |rows| rows.columns())
     }

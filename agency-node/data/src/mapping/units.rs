@@ -1,6 +1,6 @@
 //! Units by name. A conversion is a factor and an offset within one dimension.
 
-/// Name, dimension, factor to the dimension's base unit, what is added afterwards.
+/// Name, dimension, and the scale and offset that convert to the dimension's base unit.
 const UNITS: &[(&str, &str, f64, f64)] = &[
     ("C", "temperature", 1.0, 0.0),
     ("F", "temperature", 5.0 / 9.0, -160.0 / 9.0),
@@ -58,7 +58,7 @@ const UNITS: &[(&str, &str, f64, f64)] = &[
 /// Factor and offset of a conversion written as `"F -> C"`.
 ///
 /// # Errors
-/// What is wrong, and which units there are.
+/// A description of the problem, which lists the supported units if one is unknown.
 pub(super) fn conversion(text: &str) -> Result<(f64, f64), String> {
     let Some((from, to)) = text.split_once("->") else {
         return Err(format!("unit = {text:?}: write it as \"F -> C\""));

@@ -21,7 +21,7 @@ use crate::source::{Row, Table};
 /// Reads a table to its end. The second result has the counts for the agency's own log, and no sums.
 ///
 /// # Errors
-/// As [`Table::select`] for the analysis' columns, or if the file cannot be read on. Neither depends on a cell.
+/// As [`Table::select`] for the analysis' columns, or if the file cannot be read to its end. Neither depends on a cell.
 pub fn read_analysis_table(
     table: &mut dyn Table,
     spec: &QuerySpec,

@@ -1,8 +1,8 @@
-//! Counts the rows that a table gives out in batches. Sums, and the randomness that is drawn, are those of the same rows
-//! one by one.
+//! Query execution over dictionary-encoded batches. The sums and the randomness consumed are identical to those of
+//! row-by-row execution.
 //!
-//! What a cell is to the question is worked out once for its code. Whether it is, depends on the cells of the table and not
-//! on what a condition says of them; and no part of a file is left out because none of its rows can match.
+//! Each distinct cell is interpreted once per dictionary code. That work depends on the table's cells, never on the
+//! outcome of a condition, and no part of a file is skipped because its rows cannot match.
 
 use rand_core::CryptoRng;
 
@@ -15,19 +15,19 @@ use crate::persons::Name;
 use crate::source::batch::Coded;
 use crate::source::{Batch, Table};
 
-/// What the cells of the chosen columns are, column by column and by code. That of persons, if there is one, is the last.
+/// The interpreted cells of the selected columns, by column and dictionary code. The person column, if any, is last.
 struct Meanings {
     values: Vec<Vec<CellValue>>,
     counts: Vec<Vec<Counts>>,
-    /// `None` is nobody. Who it is, is looked up for the first row that has the code.
+    /// Per code, the person's key (`None` without an identifier) and the person, who is looked up on first use.
     names: Vec<(Option<Name>, Option<Who>)>,
 }
 
-/// Reads the batches of a table whose columns are chosen. Returns the number of their rows, and of those that cannot be
-/// read or belong to nobody.
+/// Adds all batches of a table whose columns are already selected. Returns the number of rows, and the number that are
+/// unreadable or lack a person identifier.
 ///
 /// # Errors
-/// If the file cannot be read on.
+/// If reading the file fails.
 pub(super) fn count(
     table: &mut dyn Table,
     cells: &mut Cells,
@@ -57,7 +57,8 @@ pub(super) fn count(
 }
 
 impl Meanings {
-    /// Works out the fresh cells, takes rows out of the batch that are not text, and counts the cells of the others.
+    /// Interprets the new dictionary entries, removes rows that are not UTF-8, and updates the cell counters for the
+    /// remaining rows.
     #[inline(never)]
     fn take(&mut self, batch: &mut Batch, cells: &mut Cells) {
         self.counts.resize_with(batch.columns.len(), Vec::new);
@@ -109,7 +110,8 @@ impl Meanings {
         columns.map(total).collect()
     }
 
-    /// Hands the rows over one by one, since each is ranked among its person's own. Returns how many are somebody's.
+    /// Adds the rows one at a time, because each is ranked among its person's rows. Returns the number that have a
+    /// person identifier.
     #[inline(never)]
     fn add_to(
         &mut self,

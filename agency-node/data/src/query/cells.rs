@@ -1,4 +1,4 @@
-//! The cells of a row as a question understands them.
+//! Interprets the cells of a row according to a query's column types.
 
 use std::collections::HashMap;
 
@@ -10,40 +10,40 @@ use crate::report::NOTABLE;
 use crate::source::batch::BATCH;
 use crate::source::{Cell, Number, Row, Zone};
 
-/// Distinct texts of a column that are remembered with what they are.
+/// Maximum distinct texts per column whose interpretation is cached.
 const KNOWN: usize = 10_000;
 
-/// Longest text that is remembered, bytes: notes and reports would fill the memory.
+/// Maximum length of a cached text in bytes. Free text would otherwise exhaust memory.
 const LONGEST: usize = 256;
 
-/// A cell.
+/// An interpreted cell.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum CellValue {
-    /// The cell is missing, or in a column of numbers or days none of these.
+    /// The cell is missing, or is an invalid number or date.
     Missing,
-    /// A number, or what is taken of a day.
+    /// A number, or the requested part of a date.
     Number(f64),
-    /// A text that the question lists, by its number.
+    /// The index of a text that the query lists.
     Listed(usize),
-    /// Another text.
+    /// An unlisted text.
     Other,
 }
 
-/// What is counted of some cells of one column, fewer than 2^16: four numbers of 16 bits, which one addition adds.
+/// Four 16-bit cell counters for one column, packed so that one addition updates all. Covers fewer than 2^16 cells.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Counts(u64);
 
-/// Reads the columns of a question, which are in a row in their order.
+/// Interprets rows whose cells are in the order of the query's columns.
 pub(super) struct Cells {
     columns: Vec<Cast>,
     seen: Vec<CellValue>,
-    /// Cells so far that should be numbers or days and are none.
+    /// Number of invalid numbers and dates so far.
     pub(super) bad_numbers: u64,
     zone: Zone,
     scratch: Vec<u8>,
 }
 
-/// What the cells of a column are taken for.
+/// The type to which a column's cells are cast.
 enum Cast {
     Numbers(Numbers),
     Texts(Texts),
@@ -54,13 +54,13 @@ enum Cast {
 struct Numbers {
     min: f64,
     max: f64,
-    /// Numbers so far.
+    /// Count of numbers read so far.
     read: u64,
-    /// Of these, beyond the bounds.
+    /// Count of those that are out of bounds.
     beyond: u64,
 }
 
-/// A column of days or moments.
+/// A column of dates or timestamps.
 struct Times {
     part: TimePart,
     numbers: Numbers,
@@ -74,7 +74,7 @@ struct Texts {
 }
 
 impl Cells {
-    /// `zone` has the clock by which moments are told that say how far theirs is from UTC.
+    /// Creates the decoder for a query. Timestamps with a UTC offset are converted to `zone`.
     pub(super) fn of(spec: &QuerySpec, zone: Zone) -> Self {
         let numbers = |min: &f64, max: &f64| Numbers { min: *min, max: *max, read: 0, beyond: 0 };
         let cast = |column: &Column| match column {
@@ -97,7 +97,7 @@ impl Cells {
         self.columns.len()
     }
 
-    /// The row's cells, which are counted.
+    /// Interprets a row's cells and updates the counters.
     pub(super) fn read(&mut self, row: &Row) -> &[CellValue] {
         self.seen.clear();
         for at in 0..self.columns.len() {
@@ -108,7 +108,8 @@ impl Cells {
         &self.seen
     }
 
-    /// What the cell at a place of a row is in a column, and what is to be counted for each row that has it.
+    /// Interprets cell `at` of `row` as a value of `column`. Also returns the counter increments for each row that
+    /// contains it.
     #[inline(always)]
     pub(super) fn cell(&mut self, column: usize, row: &Row, at: usize) -> (CellValue, Counts) {
         let Self { columns, zone, scratch, .. } = self;
@@ -117,7 +118,7 @@ impl Cells {
             Some(Cast::Texts(texts)) => {
                 let cell = row.cell(at);
                 let seen = match (texts.find(cell.text(scratch), cell.is_bad()), row.meaning(at)) {
-                    // `1,5` where a comma stands before decimals.
+                    // For example `1,5` in a column with a decimal comma.
                     (CellValue::Other, Some(Number::Finite(number))) => {
                         texts.find(Cell::Real(number).text(scratch), false)
                     }
@@ -137,7 +138,7 @@ impl Cells {
         }
     }
 
-    /// Counts cells of a column.
+    /// Adds `counts` to a column's counters.
     #[inline]
     pub(super) fn count(&mut self, column: usize, counts: Counts) {
         self.bad_numbers += counts.of(Counts::BAD);
@@ -149,7 +150,7 @@ impl Cells {
         }
     }
 
-    /// Columns of whose numbers a notable share counts as a bound that it is beyond, with that share in percent.
+    /// Returns the columns in which a notable fraction of values was clamped, with that fraction in percent.
     pub(super) fn beyond(&self, spec: &QuerySpec) -> Vec<(String, u64)> {
         let share = |(name, column): (&String, &Cast)| match column {
             Cast::Numbers(Numbers { read, beyond, .. })
@@ -170,12 +171,12 @@ impl Counts {
     const NUMBER: Self = Self(1);
     /// A number beyond the bounds.
     const BEYOND: Self = Self(1 << 16);
-    /// What should be a number or day and is none.
+    /// An invalid number or date.
     const BAD: Self = Self(1 << 32);
     /// A text that is not UTF-8.
     pub(super) const FOREIGN: Self = Self(1 << 48);
 
-    /// Of the cells of both.
+    /// Adds two sets of counters.
     #[inline]
     pub(super) fn plus(self, other: Self) -> Self {
         const { assert!(BATCH < 1 << 16) };
@@ -188,7 +189,7 @@ impl Counts {
         self.of(Self::FOREIGN) > 0
     }
 
-    /// The cells of one kind.
+    /// Extracts the counter of one kind.
     #[inline]
     fn of(self, kind: Self) -> u64 {
         (self.0 / kind.0) & 0xffff
@@ -234,13 +235,13 @@ impl Texts {
         if text.is_empty() {
             return CellValue::Missing;
         }
-        // What could not be worked out is written like a text that says so and is not the same. If one were remembered
-        // for the other, a row would decide what others are.
+        // An invalid computed value is formatted like a literal text such as `NaN`, but is interpreted differently. If
+        // they shared a cache entry, one row could change how others are read.
         let remembers = !is_bad && text.len() <= LONGEST;
         if let Some(seen) = self.known.get(text).filter(|_| remembers) {
             return *seen;
         }
-        // What looks like no value is one where it is listed.
+        // A listed text is a value even if it looks like a missing-value marker.
         let seen = match self.listed.find(text) {
             Some(number) => CellValue::Listed(number as usize),
             None if is_missing(text) && !is_bad => CellValue::Missing,

@@ -1,4 +1,4 @@
-//! Conditions on rows, as a question has them.
+//! A query's row conditions, evaluated in SQL's three-valued logic.
 
 use std::collections::HashSet;
 
@@ -6,22 +6,22 @@ use tributary_job::query::{Column, Comparison, Filter, QuerySpec, Truth};
 
 use super::cells::CellValue;
 
-/// A condition with the places of its columns.
+/// A condition whose column names are resolved to indices.
 #[derive(Clone)]
 pub(super) enum Condition {
     All(Vec<Condition>),
     Any(Vec<Condition>),
     Not(Box<Condition>),
     Compare(usize, Comparison, f64),
-    /// Which of the listed values are asked for.
+    /// A column, and for each of its listed values whether it matches.
     In(usize, Vec<bool>),
     Missing(usize),
 }
 
-/// The place of a column that the question does not list: past the end, so that it is missing.
+/// The index of a column that the query does not list. It is out of range, so the column reads as missing.
 pub(super) const UNLISTED: usize = usize::MAX;
 
-/// Where a column stands.
+/// Returns a column's index among the query's columns.
 pub(super) fn place(column: &str, spec: &QuerySpec) -> usize {
     spec.columns.keys().position(|name| name == column).unwrap_or(UNLISTED)
 }
@@ -51,7 +51,7 @@ impl Condition {
         }
     }
 
-    /// Looks at every part, whatever the others say.
+    /// Evaluates the condition without short-circuiting.
     pub(super) fn holds(&self, row: &[CellValue]) -> Truth {
         match self {
             Self::All(parts) => Truth::all(parts.iter().map(|part| part.holds(row))),

@@ -1,19 +1,20 @@
-//! Draws the rows of a person that count, while the table is read once.
+//! Contribution bounding: samples a limited number of rows per person in a single pass.
 //!
-//! Each row has a rank in each table of sums, and of a person's rows that match, those with the lowest ranks count. The
-//! rank follows from a key, which is drawn for each count, from the person's name, and from which row of that person it
-//! is; where persons are counted it follows from the row's cell instead, so that all rows in one cell are one. For
-//! whoever does not know the key, ranks are independent of each other and of what is in the rows. So every choice of so
-//! many rows (or cells) is equally likely, wherever they stand in the table.
+//! Each row gets a rank in each table of sums, and a person's matching rows with the lowest ranks are kept. The rank is
+//! derived from a key that is sampled for each scan, the person's identifier, and the row's ordinal among that person's
+//! rows. When distinct persons are counted, the row's result cell replaces the ordinal, so that all rows in one cell
+//! count as one. Without knowledge of the key, ranks are independent of each other and of the rows' content. Every
+//! subset of rows (or cells) of the allowed size is therefore equally likely, regardless of position in the table.
 //!
-//! **One person more changes nothing about the others.** Neither the key nor a rank depends on anybody else's rows, on
-//! their number or on where in the table a row stands. So for every key, and not on average alone, the sums with and
-//! without a person differ by what the person's own rows add, of which no more than `most` are in any table: this is
-//! what [`QuerySpec::norm`](tributary_job::query::QuerySpec::norm) counts on. The key is no secret that privacy rests on.
+//! **Adding a person does not affect any other person.** Neither the key nor a rank depends on other persons' rows,
+//! their number, or a row's position in the table. So for every key, not only on average, the sums with and without a
+//! person differ by that person's own rows, at most `max_rows` in each table.
+//! [`QuerySpec::norm`](tributary_job::query::QuerySpec::norm) relies on this. Privacy does not depend on the key being
+//! secret.
 //!
-//! A row that may still be replaced is not added to the sums but kept: its cell, and the numbers that its table sums. What
-//! is kept at the end is added then. A row that does not match takes a place, too, until one that does needs it, and adds
-//! zeros if none does: so neither memory nor time tells how many rows match.
+//! Because a row may still be replaced, its result cell and summed values are buffered, and added to the sums at the
+//! end. A non-matching row also occupies a slot until a matching row needs it, and otherwise adds zeros. Neither memory
+//! nor time therefore reveals how many rows match.
 
 use std::ops::Range;
 
@@ -23,62 +24,63 @@ use super::cells::CellValue;
 use super::persons::CELL;
 use super::sums::{Matching, Sums};
 
-/// The part of a ranked row that is its cell; above it is its rank.
+/// The bits of a ranked entry that hold its result cell. The higher bits hold its rank.
 const CELLS: u64 = (1 << CELL) - 1;
 
-/// The rank of rows that do not match. All others have a lower one.
+/// The rank of non-matching rows, which is higher than that of any matching row.
 const LAST: u64 = !CELLS;
 
-/// A place that no row has taken yet.
+/// The marker of an unused slot.
 const FREE: u64 = u64::MAX;
 
-/// The rows that count so far.
+/// The rows currently sampled for each person.
 pub(super) struct Draw {
     most: usize,
-    /// By their numbers.
+    /// Indexed by person.
     persons: Vec<Own>,
-    /// Places in each table.
+    /// Number of slots allocated in each table.
     places: usize,
     tables: Vec<Drawn>,
 }
 
-/// What is known of a person. The place is in bytes, so that nothing is filled up: of millions of persons each one counts.
+/// A person's first slot and row count. The slot index is stored as bytes to avoid padding, which matters with millions
+/// of persons.
 #[derive(Clone, Default)]
 struct Own {
     first: [u8; size_of::<usize>()],
     rows: u32,
 }
 
-/// A person.
+/// A reference to a person within one scan.
 #[derive(Clone, Copy)]
 pub(super) struct Who {
     pub(super) number: u32,
-    /// Rows without a name are kept as those of one person, and count nowhere.
+    /// False for rows without an identifier. They are processed as one person but contribute nothing.
     pub(super) is_somebody: bool,
-    /// Follows from name and key, and not from the number, which depends on others.
+    /// Derived from the identifier and the key, never from the index, which depends on other persons.
     pub(super) seed: u64,
 }
 
-/// A row's person.
+/// The slots and ranking inputs for one row of a person.
 pub(super) struct Whose {
-    /// Where the person's rows are kept.
+    /// The slots that hold the person's sampled rows.
     places: Range<usize>,
     seed: u64,
-    /// The row's number among the person's own.
+    /// The row's ordinal among the person's rows.
     row: u64,
 }
 
-/// The rows that one table keeps, each at a place of its person.
+/// The sampled rows of one table of sums, each in a slot of its person.
 struct Drawn {
     ranked: Vec<u64>,
     /// Columns that the table sums.
     columns: Vec<usize>,
-    /// Their numbers, row by row; NaN is a missing one.
+    /// The values of those columns, row major. NaN means missing.
     numbers: Vec<f64>,
 }
 
 impl Draw {
-    /// Of each person up to `most` rows, in tables that sum these columns.
+    /// Creates a sampler for up to `max_rows` rows per person. `summed` gives the columns that each table sums.
     pub(super) fn new(most: u32, summed: impl Iterator<Item = Vec<usize>>) -> Self {
         let tables =
             summed.map(|columns| Drawn { ranked: Vec::new(), columns, numbers: Vec::new() });
@@ -86,7 +88,7 @@ impl Draw {
         Self { most, persons: Vec::new(), places: 0, tables: tables.collect() }
     }
 
-    /// Brings what is kept of some persons into the cache: in so short a loop the processor waits for many at once.
+    /// Prefetches these persons' slots. The loop is short enough for the processor to overlap many cache misses.
     pub(super) fn prefetch(&self, persons: &[Who]) {
         for Drawn { ranked, columns, numbers } in &self.tables {
             for own in persons.iter().filter_map(|who| self.persons.get(who.number as usize)) {
@@ -97,10 +99,10 @@ impl Draw {
         }
     }
 
-    /// The person of the next row, with room for it.
+    /// Registers the next row of a person and allocates more slots if needed.
     pub(super) fn person(&mut self, Who { number, seed, .. }: Who) -> Whose {
         let most = self.most;
-        // Twice as much each time, whether rows match or not.
+        // Capacity doubles regardless of whether rows match.
         let room = |rows: u32| match rows as usize {
             0 => 0,
             rows => rows.min(most).next_power_of_two().min(most),
@@ -114,7 +116,7 @@ impl Draw {
         let (mut first, now) = (usize::from_ne_bytes(own.first), room(own.rows));
         if now > before {
             let old = first..first + before;
-            // Where a table is sorted by persons, nobody has to move.
+            // If the table is sorted by person, the slots grow in place.
             if old.end != self.places {
                 first = self.places;
             }
@@ -125,7 +127,7 @@ impl Draw {
         Whose { places: first..first + now, seed, row: u64::from(own.rows) }
     }
 
-    /// Shows one of a person's rows to a table.
+    /// Offers one of a person's rows to a table's sample.
     pub(super) fn take(&mut self, whose: &Whose, matching: Matching, row: &[CellValue]) {
         let Matching { table, cell, once, holds } = matching;
         let drawn = mixed(whose.seed, if once { cell as u64 } else { whose.row }) >> 1;
@@ -135,7 +137,7 @@ impl Draw {
         }
     }
 
-    /// Adds the rows that count.
+    /// Adds the sampled rows to the sums.
     pub(super) fn add_to(self, sums: &mut Sums<'_>, rng: &mut dyn CryptoRng) {
         for (table, Drawn { ranked, columns, numbers }) in self.tables.into_iter().enumerate() {
             let mut row = vec![CellValue::Missing; columns.last().map_or(0, |last| last + 1)];
@@ -156,7 +158,7 @@ impl Draw {
 }
 
 impl Drawn {
-    /// Makes room up to a place, and moves a person's rows to `first`.
+    /// Extends the storage to `end` slots, and moves a person's rows from `old` to `first`.
     fn grow(&mut self, old: Range<usize>, first: usize, end: usize) {
         let columns = self.columns.len();
         self.ranked.resize(end, FREE);
@@ -168,7 +170,7 @@ impl Drawn {
         }
     }
 
-    /// Keeps a row if its rank is lower than the highest one at these places, and gives up the row there.
+    /// Replaces the highest-ranked row in these slots if the new row ranks lower and is not already present.
     fn take(&mut self, places: Range<usize>, ranked: u64, row: &[CellValue]) {
         let first = places.start;
         let Some(kept) = self.ranked.get_mut(places) else { return };
@@ -178,7 +180,7 @@ impl Drawn {
         };
         let (at, highest) = kept.iter().enumerate().fold((0, 0), highest);
         let takes = !is_there & (ranked < highest);
-        // Written in any case, so that it takes as long.
+        // Write unconditionally, so that timing does not depend on the outcome.
         if let Some(kept) = kept.get_mut(at) {
             *kept = if takes { ranked } else { highest };
         }
@@ -187,7 +189,7 @@ impl Drawn {
             let number = match row.get(*column) {
                 None | Some(CellValue::Missing) => f64::NAN,
                 Some(CellValue::Number(number)) => *number,
-                // Of texts it is counted whether they are there.
+                // For texts, only presence is counted.
                 Some(CellValue::Listed(_) | CellValue::Other) => 0.0,
             };
             *kept = if takes { number } else { *kept };
@@ -195,7 +197,7 @@ impl Drawn {
     }
 }
 
-/// A number that looks drawn and follows from two others (the steps of splitmix64).
+/// Mixes two numbers into a pseudorandom one with the steps of splitmix64.
 pub(super) fn mixed(seed: u64, number: u64) -> u64 {
     let z = (seed ^ number).wrapping_add(0x9e37_79b9_7f4a_7c15);
     let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

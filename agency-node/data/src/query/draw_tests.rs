@@ -1,4 +1,4 @@
-//! Which rows of a person count: so many, each as likely as any other, and whatever others have.
+//! Tests that per-person row sampling is bounded, uniform and independent of other persons.
 
 use proptest::prelude::*;
 use tributary_job::Version;
@@ -6,7 +6,7 @@ use tributary_job::query::{Comparison, Filter, Key, Person, QuerySpec, Tally};
 
 use super::tests::{drawn, everything, moments, norm_squared, question, rows};
 
-/// Up to so many rows of each person, by port.
+/// A query grouped by port, with at most `records` rows per person.
 fn of_persons(records: u32, tables: Vec<Tally>) -> QuerySpec {
     let groups = vec![Key::Values { column: "port".into() }];
     let person = Some(Person { column: "who".into(), records });
@@ -28,12 +28,12 @@ fn of_each_person_so_many_rows_of_each_table_count() {
             assert_eq!(total, expected, "{records} rows, key {key}: {found:?}");
         }
     }
-    // Without a bound, as for answers without noise, all rows in a, in b, elsewhere and without a port.
+    // Without a per-person bound, as in noise-free queries, all rows count: ports a, b, other and missing.
     let all = [5, 4, 2, 1, 0, 1, 1, 1, 1, 0, 0, 0].map(|rows| 4 * rows);
     assert_eq!(drawn(&of_persons(u32::MAX, tables), &table, 1), all);
 }
 
-/// The rows at the beginning of a table are no better than others, and a cell with many rows no better than one with few.
+/// Sampling favours neither early rows nor cells with many rows.
 #[test]
 fn every_row_and_where_persons_are_counted_every_cell_is_as_likely() {
     const KEYS: u64 = 4000;
@@ -61,7 +61,7 @@ fn every_row_and_where_persons_are_counted_every_cell_is_as_likely() {
             }
         }
     }
-    // The number goes with its row: 0, 4 and 8 are -1, 0 and 1 between the bounds.
+    // The value is sampled with its row. The bounds scale 0, 4 and 8 to -1, 0 and 1.
     let spec = QuerySpec { groups: Vec::new(), ..of_persons(1, vec![mean]) };
     let table = ["p,a,0,0", of_others[0], "p,a,4,0", "p,a,8,0", "p,a,,0", of_others[1]];
     let mut found = [0; 4];
@@ -69,7 +69,7 @@ fn every_row_and_where_persons_are_counted_every_cell_is_as_likely() {
         let sums = drawn(&spec, &table, key);
         let at = match sums[..] {
             [8, 4, -4] => 3,
-            // Less what the other person has, whose rows are all -1.
+            // Subtract the other person's contribution, whose rows are all -1.
             [8, 0, x] => ((x + 8) / 4) as usize,
             _ => panic!("{sums:?}"),
         };
@@ -81,8 +81,8 @@ fn every_row_and_where_persons_are_counted_every_cell_is_as_likely() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
-    /// For every key, whatever rows persons have and wherever these stand: the sums with somebody are the sums without
-    /// them and what they have alone, and that is within the norm.
+    /// For every key and row order, the sums with a person equal the sums without them plus their own contribution,
+    /// which is within the norm.
     #[test]
     fn one_person_more_changes_nothing_about_the_others(
         records in 1..7_u32, key in any::<u64>(),
@@ -111,7 +111,7 @@ proptest! {
     }
 }
 
-/// Somebody may be in each of some tables that exclude each other, and in as many cells as there are.
+/// One person can contribute to each of several mutually exclusive tables, and to as many cells as exist.
 #[test]
 fn the_norm_of_persons_is_reached() {
     let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };
@@ -129,7 +129,7 @@ fn the_norm_of_persons_is_reached() {
     }
 }
 
-/// A person adds more than 1 where the noise has to hide many rows beside, and the answer takes that back.
+/// When the noise must also hide many rows, a person is counted with a weight above 1, which the answer divides out.
 #[test]
 fn persons_beside_rows_are_counted_in_larger_steps() {
     let tables = vec![rows(), Tally { persons: true, ..rows() }];

@@ -1,12 +1,11 @@
-//! Counting: what one agency's table adds to a question's sums.
+//! Query execution: computes one agency's contribution to a query's sums.
 //!
-//! The table is read once, by rows or batches, and nothing but the sums stays (and, where persons are protected, those rows of
-//! each that count so far). Every condition and every cell is worked out for every row, whatever the others gave, and a
-//! row that does not count adds zeros in its place: so how long it takes does not tell how many rows match. A row that
-//! cannot be read counts nowhere. What a row adds depends on that row alone, or on its person's own rows (`draw.rs`);
-//! see [`QuerySpec::norm`] for how much that can be.
+//! The table is read once, by rows or batches. Only the sums are retained, plus each person's currently sampled rows if
+//! the privacy unit is a person. Every condition and cell is evaluated for every row without short-circuiting, and a
+//! non-matching row adds zeros, so the running time does not reveal how many rows match. Unreadable rows are ignored. A
+//! row's contribution depends only on that row, or on its person's rows (`sampling.rs`); [`QuerySpec::norm`] bounds it.
 //!
-//! Knows no noise and nobody to send anything to.
+//! This module neither adds noise nor sends anything.
 
 mod analysis_table;
 #[cfg(test)]
@@ -33,23 +32,23 @@ use crate::persons::Name;
 use crate::source::{Row, Table};
 use tributary_value::matching::fold;
 
-/// What a table adds to a question. All of it depends on records and must not leave the agency without noise.
+/// A table's contribution to a query. Every field depends on records and must not leave the agency without noise.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuerySums {
-    /// The sums in steps of the grid, as the question's layout says.
+    /// The sums in grid steps, ordered by the query's layout.
     pub sums: Vec<i64>,
-    /// Rows of the table.
+    /// Number of rows in the table.
     pub rows: u64,
-    /// Rows that cannot be read, and with persons those that belong to nobody.
+    /// Number of rows that are unreadable or lack a required person identifier.
     pub unread: u64,
-    /// Cells that should be numbers or days, are none and count as missing.
+    /// Number of invalid numbers and dates, which are treated as missing.
     pub bad_numbers: u64,
-    /// Columns of whose numbers a notable share counts as a bound that it is beyond, with that share in percent.
+    /// Columns in which a notable fraction of values was clamped to the bounds, with that fraction in percent.
     pub beyond: Vec<(String, u64)>,
 }
 
-/// Refuses a question that reads one of these columns, as if the table had none of that name. Names count as the same
-/// where a table would take them for the same.
+/// Rejects a query that reads a hidden column, with the same error as if the column did not exist. Names are folded in
+/// the same way as when a table looks up a column.
 ///
 /// # Errors
 /// [`DataError::MissingColumn`].
@@ -61,8 +60,8 @@ pub fn check_hidden(spec: &QuerySpec, hidden: &[String]) -> Result<(), DataError
     }
 }
 
-/// Whether a number beyond the column's bounds counts as the nearer one somewhere in the answer: in sums and bands it
-/// does, while conditions see it as it is.
+/// Returns whether the query clamps this column to its bounds anywhere. Sums and bands clamp, while conditions see the
+/// original value.
 pub(crate) fn is_bounded(spec: &QuerySpec, column: &str) -> bool {
     let in_sums = |moments: &Moments| {
         let mut powers =
@@ -81,10 +80,11 @@ pub(crate) fn is_bounded(spec: &QuerySpec, column: &str) -> bool {
     in_analysis || spec.groups.iter().any(in_bands) || spec.tables.iter().any(of_table)
 }
 
-/// Reads a table to its end. `grid` is that of the question's release, and `rng` rounds values to it.
+/// Scans the whole table and computes the query's sums. `grid` is the fixed-point grid of the release, and `rng` drives
+/// stochastic rounding to it.
 ///
 /// # Errors
-/// As [`Table::select`] for the question's columns, or if the file cannot be read on. Neither depends on a cell.
+/// As [`Table::select`] for the query's columns, or if reading the file fails. Neither depends on a cell.
 pub fn count<R: RngCore + CryptoRng + ?Sized>(
     table: &mut dyn Table,
     spec: &QuerySpec,
@@ -94,7 +94,7 @@ pub fn count<R: RngCore + CryptoRng + ?Sized>(
     scan(table, spec, grid, &mut rng)
 }
 
-/// Selects the question's columns, and behind them the person identifier, whose position it returns.
+/// Selects the query's columns followed by the person identifier, and returns the identifier's position.
 fn select_columns(table: &mut dyn Table, spec: &QuerySpec) -> Result<usize, DataError> {
     let sources = spec.columns.iter().map(|(name, column)| column.source(name).to_owned());
     let person = spec.person.iter().map(|person| person.column.clone());
@@ -102,7 +102,8 @@ fn select_columns(table: &mut dyn Table, spec: &QuerySpec) -> Result<usize, Data
     Ok(spec.columns.len())
 }
 
-/// Not generic: its loops would be compiled with the caller's crate, and a daemon's is optimised for size.
+/// The scan loop. It is not generic, because it would then be compiled in the caller's crate, and daemons are optimised
+/// for size.
 fn scan(
     table: &mut dyn Table,
     spec: &QuerySpec,
@@ -112,7 +113,7 @@ fn scan(
     let whose = select_columns(table, spec)?;
     let mut cells = Cells::of(spec, table.zone());
     let mut sums = Sums::of(spec, grid)
-        .ok_or_else(|| DataError::Malformed("the question has nothing to sum".to_owned()))?;
+        .ok_or_else(|| DataError::Malformed("the query has nothing to sum".to_owned()))?;
     let persons = spec.person.as_ref();
     let mut persons = persons.map(|person| Persons::new(person, spec, &sums, rng));
     let (mut rows, mut unread) =

@@ -1,7 +1,7 @@
-//! Whose rows count where persons are protected.
+//! Selects the rows that count when the privacy unit is a person.
 //!
-//! With noise these are up to so many of each person in each table of sums, drawn at random (`draw.rs`). Without noise
-//! nobody's have to be bounded: all of them count.
+//! With noise, a limited number of each person's rows is sampled for each table of sums (`sampling.rs`). Without noise
+//! no bound is needed, and all rows count.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,28 +13,28 @@ use super::draw::{Draw, Who, mixed};
 use super::sums::{Matching, Sums};
 use crate::persons::Name;
 
-/// Bits of a cell's number: there are [`MOST_SUMS`] at most.
+/// Bits in a result cell's index. There are at most [`MOST_SUMS`] cells.
 pub(super) const CELL: u32 = usize::BITS - MOST_SUMS.leading_zeros();
 
 /// The persons of a table.
 pub(super) struct Persons {
-    /// In the order of their first rows.
+    /// Person indices, assigned in order of first appearance.
     numbers: HashMap<Name, u32>,
-    /// What is drawn follows from it.
+    /// The random key from which sampling ranks are derived.
     key: u64,
     counted: Counted,
 }
 
-/// Which rows of a person count.
+/// The limit on a person's rows.
 enum Counted {
-    /// All. Of tables in which persons are counted: the cells in which somebody has been.
+    /// All rows count. For tables that count distinct persons, `cells` records each (person, table, cell) seen.
     All { tables: usize, cells: HashSet<u64> },
-    /// So many.
+    /// Only a bounded sample counts.
     Some(Draw),
 }
 
 impl Persons {
-    /// Nobody yet. What is drawn follows from a number of `rng`.
+    /// Creates an empty set of persons. If rows are sampled, the key is drawn from `rng`.
     pub(super) fn new(
         person: &Person,
         spec: &QuerySpec,
@@ -48,7 +48,8 @@ impl Persons {
         Self { numbers: HashMap::new(), key, counted }
     }
 
-    /// The person with this name, or nobody, whose rows count nowhere and take as long.
+    /// Looks up or registers a person. Rows without an identifier get a placeholder, which contributes nothing but
+    /// takes the same time.
     #[inline]
     pub(super) fn find(&mut self, name: Option<Name>) -> Who {
         let (is_somebody, name) = (name.is_some(), name.unwrap_or_else(|| Name::of(b"")));
@@ -57,14 +58,14 @@ impl Persons {
         Who { number, is_somebody, seed: name.numbers().fold(self.key, mixed) }
     }
 
-    /// Says whose rows come next.
+    /// Prefetches the state of the persons whose rows come next.
     pub(super) fn prefetch(&self, persons: &[Who]) {
         if let Counted::Some(draw) = &self.counted {
             draw.prefetch(persons);
         }
     }
 
-    /// Takes a row of a person, as it stands in front of each table.
+    /// Adds a person's row, given its match result for each table.
     #[inline]
     pub(super) fn add(
         &mut self,
@@ -79,7 +80,7 @@ impl Persons {
         match &mut self.counted {
             Counted::All { tables, cells } => {
                 for Matching { table, cell, once, holds } in matchings {
-                    // Of millions of persons each byte counts.
+                    // Packed into one word to save memory with millions of persons.
                     let place =
                         (((who.number as usize * *tables + table) as u64) << CELL) | cell as u64;
                     sums.put((table, cell), row, holds && (!once || cells.insert(place)), rng);
@@ -92,7 +93,7 @@ impl Persons {
         }
     }
 
-    /// Adds what has not been added yet, once every row has been seen.
+    /// Adds the sampled rows to the sums after the last row.
     pub(super) fn finish(self, sums: &mut Sums<'_>, rng: &mut dyn CryptoRng) {
         if let Counted::Some(draw) = self.counted {
             draw.add_to(sums, rng);

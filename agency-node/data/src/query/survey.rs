@@ -1,28 +1,27 @@
-//! What a researcher's own files say about their columns: which hold numbers, between which bounds, and which values there
-//! are.
+//! Profiles the columns of a researcher's own files: their types, bounds and distinct values.
 //!
-//! Only for whoever may see every record, and before anything is protected: bounds and values that are read off records
-//! would be a release by themselves, and a question to real agencies takes them from what is known beforehand. Looks at
-//! texts as the files write them; knows no mapping.
+//! Only for users who may see every record. Bounds and values that are read from records would themselves leak data, so
+//! a query to real agencies takes them from public knowledge. This module reads texts as the table provides them, and
+//! applies no mapping.
 
 use super::profile::Seeing;
 pub use super::profile::{Kind, Most, Profile, Span};
 use crate::error::DataError;
 use crate::source::{Row, Table};
 
-/// What was seen of a table.
+/// The profile of a table.
 #[derive(Debug, Clone)]
 pub struct Survey {
-    /// Its rows.
+    /// Number of rows.
     pub rows: u64,
-    /// The columns that were asked for, in their order.
+    /// The profiles of the requested columns, in order.
     pub columns: Vec<Profile>,
 }
 
-/// Reads a table to its end.
+/// Scans the whole table and profiles the given columns.
 ///
 /// # Errors
-/// As [`Table::select`], or if the file cannot be read on.
+/// As [`Table::select`], or if reading the file fails.
 pub fn survey(table: &mut dyn Table, columns: &[String], most: Most) -> Result<Survey, DataError> {
     table.select(columns)?;
     let (mut profiles, mut row) = (vec![Profile::new(most); columns.len()], Row::default());
@@ -87,7 +86,7 @@ mod tests {
         assert_eq!(all[1].kind(), Kind::Numbers { min: 5.0, max: 8.0, values: None });
     }
 
-    /// The kinds of one column in several tables.
+    /// Returns the type that is inferred for one column across several tables.
     fn joined(tables: &[&str]) -> Kind {
         let mut all = tables.iter().map(|text| profiles(text, &["x"]).remove(0));
         let first = all.next().unwrap();
@@ -106,7 +105,7 @@ mod tests {
         };
         let tables = ["x\nmale\n", "x\nMale\nfemale\n", "x\nMALE\nmale\n"];
         assert_eq!(values(joined(&tables)), ["female", "male"]);
-        // 01001 is no number, and beside 1001 it is another place.
+        // 01001 is a code rather than a number, and is distinct from 1001.
         assert_eq!(values(joined(&["x\n01001\n1001\n", "x\n1001\n"])), ["01001", "1001"]);
         assert_eq!(values(joined(&["x\nNA\nEU\n", "x\nEU\nAS\n"])), ["AS", "EU", "NA"]);
         assert_eq!(joined(&["x\nyes\nno\n", "x\nTRUE\nFALSE\n"]), Kind::Truth);
@@ -123,12 +122,12 @@ mod tests {
             panic!()
         };
         assert!(span.times && span.last == day("2013-02-10 08:30"));
-        // Most of them are days, and may be asked as such.
+        // Most cells are dates, so the column can be queried as dates.
         let mixed = joined(&["x\n2013-02-10\n2013-02-11\n", "x\nunknown\n"]);
         assert!(matches!(mixed, Kind::Texts { days: Some(_), numbers: None, .. }), "{mixed:?}");
     }
 
-    /// Exports that are sorted by a day have their gaps first.
+    /// Exports that are sorted by date have their missing values first.
     #[test]
     fn what_a_column_holds_does_not_depend_on_the_order_of_its_rows() {
         let (gaps, days) = ("unknown\n".repeat(1200), "2013-02-10\n".repeat(1300));

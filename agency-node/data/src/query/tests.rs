@@ -1,4 +1,5 @@
-//! Counting against sums by hand, NULL where SQL has it, and the norm against every small table.
+//! Tests query sums against manual results and SQL's NULL semantics, and checks the norm bound exhaustively on small
+//! tables.
 
 use std::collections::BTreeMap;
 
@@ -53,12 +54,12 @@ fn sums(spec: &QuerySpec, rows: &[&str]) -> Vec<i64> {
     drawn(spec, rows, 1)
 }
 
-/// The same with another key for the rows that are drawn.
+/// Computes the sums with the given sampling key.
 pub(super) fn drawn(spec: &QuerySpec, rows: &[&str], key: u64) -> Vec<i64> {
-    // Without a bound for persons nobody can be asked.
+    // A query without a per-person bound fails validation.
     let is_bounded = spec.person.as_ref().is_none_or(|person| person.records < u32::MAX);
     assert_eq!(spec.validate().is_ok(), is_bounded);
-    // A row of separators alone would be none.
+    // The extra column prevents rows of only separators, which would be skipped.
     let lines = rows.iter().map(|row| format!("{row},.\n"));
     let text = format!("who,port,x,y,end\n{}", lines.collect::<String>());
     let mut table = CsvTable::written(text.as_bytes(), CsvForm::default(), None).unwrap();
@@ -79,11 +80,11 @@ fn a_row_adds_to_its_cell_what_is_asked() {
     let mut spec = question(vec![Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() }]);
     spec.groups = vec![Key::Values { column: "port".into() }];
     let found = sums(&spec, &["p,a,8,0", "p,a,2,0", "p,b,,1", "p,zz,4,1", "p,,99,1", "p,B,-9,1"]);
-    // Rows, without x, and x from [0, 8] to [-1, 1], each four times.
+    // Row count, count of missing x, and sum of x scaled from [0, 8] to [-1, 1], each in quarters.
     assert_eq!(found, [8, 0, 2, 8, 4, -4, 4, 0, 0, 4, 0, 4]);
 }
 
-/// What an expression of a mapping cannot work out is written like a text that says so.
+/// An invalid result of a mapping expression is formatted like a literal text, but must not be confused with it.
 #[test]
 fn what_a_cell_is_does_not_depend_on_the_rows_before_it() {
     let spec = question(vec![rows()]);
@@ -139,7 +140,7 @@ fn conditions_treat_what_is_missing_as_sql_does() {
     }
 }
 
-/// Three counts by port have the noise of one.
+/// Three mutually exclusive counts by port need only the noise of a single count.
 #[test]
 fn counts_that_exclude_each_other_are_reached_by_one_row() {
     let port = |values: &[&str]| Filter::In {
@@ -153,7 +154,7 @@ fn counts_that_exclude_each_other_are_reached_by_one_row() {
     assert_eq!(spec.norm_squared(Version::NEWEST), 1);
 }
 
-/// A question with everything in it that can add to a sum.
+/// A query that uses every kind of measure.
 pub(super) fn everything() -> QuerySpec {
     let column = "x".to_owned();
     let bands = Key::Bands { column, width: 2.0, first: 0, count: 4, times: 1.0 };
@@ -182,7 +183,7 @@ fn kinds() -> Vec<String> {
     kinds
 }
 
-/// No row in any table of two moves the sums by more than the norm says, and some row by exactly as much.
+/// In every two-row table, no row changes the sums by more than the norm, and some row reaches it.
 #[test]
 fn the_norm_holds_for_every_row_beside_every_other() {
     let mut spec = everything();
@@ -192,7 +193,7 @@ fn the_norm_holds_for_every_row_beside_every_other() {
     };
     let not = |filter| Filter::Not(Box::new(filter));
     let missing = Filter::Missing { column: "x".into() };
-    // A row is in one of the first two, and in one of the others, at most.
+    // A row matches at most one of the first two filters and at most one of the others.
     for filter in [above("y"), not(above("y")), above("x"), not(above("x")), missing] {
         spec.tables.push(Tally { filter: Some(filter), ..rows() });
     }
@@ -209,7 +210,7 @@ fn the_norm_holds_for_every_row_beside_every_other() {
     assert_eq!(largest, 16 * spec.norm_squared(Version::NEWEST), "in quarters");
 }
 
-/// The same of all rows of one person, wherever they stand among another's.
+/// The norm also bounds all rows of one person, however they are interleaved with another's.
 #[test]
 fn the_norm_holds_for_a_person_with_any_rows() {
     let mut spec = everything();
@@ -268,7 +269,7 @@ fn columns_that_are_mostly_beyond_their_bounds_are_named_where_that_changes_the_
     let mut spec = question(vec![rows()]);
     spec.groups = vec![bands];
     assert_eq!(beyond(&spec), x);
-    // Conditions see numbers as they are, and to count them needs no bounds.
+    // Conditions use unclamped numbers, and counting numbers needs no bounds.
     let present = Tally { moments: vec![moments(&["x"], &[[0, 0]])], ..rows() };
     let mut spec = question(vec![present]);
     spec.filter = Some(Filter::Compare { column: "x".into(), is: Comparison::Greater, to: 3.0 });

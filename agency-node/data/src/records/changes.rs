@@ -13,10 +13,10 @@ use crate::source::column_format::ColumnFormat;
 use crate::source::survey::{Findings, Setting, survey};
 use crate::source::{self, ColumnType, ColumnTypes, Reading, Row, Table, column_key};
 
-/// Cells that a quick comparison reads, in all columns together.
+/// Total number of cells that a quick comparison reads.
 const QUICK_CELLS: u64 = 200_000;
 
-/// Rows that a quick comparison reads, at least and at most.
+/// Minimum and maximum number of rows that a quick comparison reads.
 const QUICK_ROWS: (u64, u64) = (20, 10_000);
 
 /// How much of a table is compared with its stored format.
@@ -46,7 +46,7 @@ pub(super) fn numbers_of_job(spec: &DataSpec) -> Vec<String> {
     features.map(std::borrow::Cow::into_owned).chain(others).collect()
 }
 
-/// Columns that a question reads as numbers or dates.
+/// Returns the columns that a query reads as numbers or dates.
 pub(super) fn numbers_of_question(spec: &QuerySpec) -> Vec<String> {
     let numbers = spec.columns.iter().filter(|(_, column)| !matches!(column, Column::Text { .. }));
     numbers.map(|(name, column)| column.source(name).to_owned()).collect()
@@ -83,7 +83,7 @@ impl Records {
         let ReadableRows { rows, unreadable, .. } = table;
         if unreadable > 0 {
             let remark =
-                format!("{unreadable} of the {rows} rows examined cannot be read and do not count");
+                format!("{unreadable} of the {rows} rows examined cannot be read and are skipped");
             if 2 * unreadable > rows { changed.push(remark) } else { outliers.push(remark) }
         }
         FormatChanges { changed, outliers }
@@ -105,13 +105,13 @@ impl Records {
         problem.err().filter(|error| !is_declared(error)).map(|error| error.to_string())
     }
 
-    /// Columns of the file, as [`column_key`] has them, from which these columns of a job are made.
+    /// Returns the [`column_key`] of every source column from which these job columns are derived.
     pub(super) fn input_keys(&self, columns: &[String]) -> BTreeSet<String> {
         let inputs = columns.iter().flat_map(|column| self.mapping.inputs(column));
         inputs.map(|column| column_key(&column)).collect()
     }
 
-    /// Describes the columns, among those that `is_meant` selects, whose cells now show another format than the stored one.
+    /// Describes each column selected by `is_selected` whose cells no longer match the stored format.
     pub(super) fn changed_columns(
         &self,
         found: &Findings,
@@ -245,9 +245,9 @@ mod tests {
             ("x;y\n1,5;1\n2,5;1\n", "x;y\n1.5;1\n2.5;1\n", "x: the cells now show decimal = \".\""),
             ("x;y\n523;1\n", "x;y\n523;1\n1.234;2\n", "x: 1,234 or 1.234 may be thousands"),
             ("x,y\n2024-03-01,1\n", "x,y\n3/1/2024,1\n", "x: 3/4/2020 may be March or April"),
-            ("x,y\n2024-03-01,1\n", "x,y\n3/1/24,1\n", "x: years of two digits"),
+            ("x,y\n2024-03-01,1\n", "x,y\n3/1/24,1\n", "x: two-digit years"),
             ("x\n13/1/2024\n14/1/2024\n", "x\n1/13/2024\n1/14/2024\n", "show date = \"M/D/YYYY\""),
-            ("x\n1/13/2024\n1/14/2024\n", "x\n1/13/24\n1/14/24\n", "x: years of two digits"),
+            ("x\n1/13/2024\n1/14/2024\n", "x\n1/13/24\n1/14/24\n", "x: two-digit years"),
             ("x\n1/13/2024\n1/14/2024\n", "x\n45304\n45305\n", "x: the cells were dates"),
             ("x\n2024-01-13\n", "x\n45304\n45305\n", "x: the cells were dates"),
             ("x,y\n1,1\n0,1\n", "x,y\nt,1\nt,1\n", "x: the cells now show truth = true"),

@@ -1,27 +1,29 @@
-//! The columns of a registered dataset, for whoever describes it to others: their names, and what must not be told.
+//! The columns of a registered dataset, for writing its dataset card: their names, and statistics that must not be
+//! published.
 
 use super::Records;
 use crate::DataError;
 use crate::mapping::Mapped;
 use crate::source::{Number, Row, Table as _};
 
-/// What a column holds. For the owner of the records alone.
+/// Statistics of a column, for the data's owner only.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct ColumnContent {
-    /// Whether any row has a cell there.
+    /// Whether any row has a value in the column.
     pub any: bool,
     /// The smallest and the largest number, if there are numbers.
     pub range: Option<(f64, f64)>,
-    /// Cells that are there.
+    /// Number of non-missing cells.
     pub cells: u64,
-    /// Those that are read as numbers.
+    /// Number of cells that parse as numbers.
     pub numbers: u64,
-    /// Those that are read as days.
+    /// Number of cells that parse as dates.
     pub days: u64,
 }
 
 impl Records {
-    /// The columns as jobs name them, each on one line; `None` where every row may have others (JSON lines).
+    /// Returns the column names that jobs see, without line breaks, or `None` if the format has no fixed columns (JSON
+    /// lines).
     ///
     /// # Errors
     /// If the table cannot be opened.
@@ -30,12 +32,12 @@ impl Records {
         Ok(names.map(|names| names.iter().map(|name| on_one_line(name)).collect()))
     }
 
-    /// Columns of the file from which a column that jobs name is made.
+    /// Returns the source columns from which a job's column is derived.
     pub fn made_of(&self, column: &str) -> Vec<String> {
         self.mapping.inputs(column)
     }
 
-    /// Reads the table to its end and says what these columns hold. A row that cannot be read does not count.
+    /// Scans the whole table and returns statistics of these columns. Unreadable rows are ignored.
     ///
     /// # Errors
     /// If the table cannot be read or lacks a column.
@@ -65,7 +67,7 @@ impl Records {
     }
 }
 
-/// A name whose line breaks are blanks: a table finds its column by either.
+/// Replaces line breaks in a column name with spaces. Column lookup accepts both forms.
 fn on_one_line(name: &str) -> String {
     match name.contains(['\n', '\r', '\t']) {
         true => name.split_whitespace().collect::<Vec<_>>().join(" "),

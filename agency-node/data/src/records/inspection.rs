@@ -1,6 +1,6 @@
-//! All that the owner of a table is told of it for a job or a question, from one reading of the columns that these read.
+//! Runs all local checks of a table for a job or query in one pass over the columns that it reads.
 //!
-//! Everything in it depends on records and stays at the agency.
+//! The results depend on records and stay at the agency.
 
 use std::collections::{HashMap, HashSet};
 
@@ -15,19 +15,19 @@ use crate::report::Report;
 use crate::source::survey::ColumnSurvey;
 use crate::source::{Row, Table, column_key};
 
-/// What a table says.
+/// The results of inspecting a table.
 #[derive(Debug)]
 pub struct Inspection {
-    /// What [`Records::check`] counts, if it finds nothing wrong.
+    /// The row count of [`Records::check`], if that check passes.
     pub rows: Option<u64>,
-    /// As [`Records::report`] or [`Records::report_question`].
+    /// The result of [`Records::report`] or [`Records::report_question`].
     pub report: Report,
-    /// Columns of numbers or dates whose cells no longer match the stored format, in a line each.
+    /// One message for each numeric or date column whose cells no longer match the stored format.
     pub unsettled: Vec<String>,
 }
 
 impl Records {
-    /// For a job whose rows are columns and not text.
+    /// Inspects the table for a tabular job.
     ///
     /// # Errors
     /// As [`Records::report`].
@@ -38,7 +38,7 @@ impl Records {
         })
     }
 
-    /// For a question.
+    /// Inspects the table for a query.
     ///
     /// # Errors
     /// As [`Records::report_question`].
@@ -67,7 +67,7 @@ impl Records {
         let rows = broken.is_none().then(|| self.check_known(Some(report.rows), 0).ok()).flatten();
         let inputs = self.input_keys(numbers);
         let is_input = |name: &str| inputs.contains(&column_key(name));
-        // A broken line of JSON says nothing about the others.
+        // An invalid JSON line does not affect the survey of the other lines.
         let broken = broken.filter(|_| table.names().is_some());
         let found = survey.map(|survey| match broken {
             Some(error) => Err(of_file(error)),
@@ -76,23 +76,23 @@ impl Records {
         });
         let unsettled = match found {
             Some(Ok(found)) => self.changed_columns(&found, is_input),
-            // The report has the row that cannot be read.
+            // The report already includes the unreadable row.
             Some(Err(_)) | None => Vec::new(),
         };
         Ok(Inspection { rows, report, unsettled })
     }
 }
 
-/// What was seen of rows before the mapping.
+/// Observations of the rows before the mapping is applied.
 struct Seen {
-    /// Whether it matters how numbers are written.
+    /// Whether column formats need to be surveyed.
     surveys: bool,
     survey: Option<ColumnSurvey>,
-    /// What is wrong with the first row that is broken.
+    /// The error for the first defective row.
     broken: Option<DataError>,
 }
 
-/// A table whose rows are looked at on their way.
+/// A table adapter that observes each row as it is read.
 struct Watched<'a> {
     table: &'a mut dyn Table,
     seen: &'a mut Seen,
@@ -107,7 +107,7 @@ impl Table for Watched<'_> {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         self.table.select(columns)?;
         if self.seen.surveys {
-            // People are told the names that the file has.
+            // Messages use the column names as the file spells them.
             let names = self.table.names().unwrap_or_default();
             let keys: HashMap<String, &String> =
                 names.iter().map(|name| (column_key(name), name)).collect();
@@ -157,7 +157,7 @@ mod tests {
         Records::new(path, Source::File, Some(mapping)).unwrap()
     }
 
-    /// The file has a header alone, so whatever is said of rows comes from the one reading.
+    /// The file has only a header, so all row statistics must come from the single pass.
     #[test]
     fn rows_are_read_once() {
         let dir = tempfile::tempdir().unwrap();

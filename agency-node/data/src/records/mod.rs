@@ -1,7 +1,7 @@
-//! How a dataset's records are read: from which source, seen through which mapping.
+//! Access to a dataset's records: a source combined with a mapping.
 //!
-//! Opens tables and knows no budgets or peers, and no database: whoever has one gives it as an [`Origin`]. Whether a table
-//! can be opened must not depend on a cell: see [`crate::source`].
+//! This module opens tables and is independent of privacy budgets, peers and database drivers; callers supply a
+//! database as an [`Origin`]. Whether a table can be opened must not depend on any cell: see [`crate::source`].
 
 mod changes;
 mod columns;
@@ -29,36 +29,36 @@ use crate::source::survey::{Findings, bad_files, select_all, survey};
 use crate::source::{self, ColumnTypes, CsvForm, Format, Names, Reading, Row, Table};
 use crate::{Assets, DataError, Dataset, Skipped, check_counted, check_table};
 
-/// Where records come from.
+/// The source of a dataset's records.
 #[derive(Debug, Clone, Default)]
 pub enum Source {
-    /// A file; the mapping or its name says the format.
+    /// A file whose format follows from the mapping or the file name.
     #[default]
     File,
     /// A file of this format.
     Format(Format),
-    /// What a file describes.
+    /// An external source, such as a database, that the file describes.
     Origin(Arc<dyn Origin>),
 }
 
-/// Rows that are in no file, such as those of a database. The path is that of a file that describes them.
+/// A source of rows outside the file system, such as a database. Its methods take the path of a file that describes it.
 pub trait Origin: fmt::Debug + Send + Sync {
-    /// What people call it.
+    /// Returns the source's display name.
     fn name(&self) -> &'static str;
 
-    /// The rows as a table.
+    /// Opens the rows as a table.
     ///
     /// # Errors
-    /// If they cannot be reached.
+    /// If the source is unreachable.
     fn open(&self, path: &Path) -> Result<Box<dyn Table>, DataError>;
 
-    /// All rows as they are now, for whoever reads them more than once; `None` if these are.
+    /// Takes a snapshot of all rows for repeated reading. Returns `None` if this source is already a snapshot.
     ///
     /// # Errors
-    /// If they cannot be read to the end, or there is no room for them.
+    /// If the rows cannot all be read or stored.
     fn fetch(&self, path: &Path) -> Result<Option<Arc<dyn Origin>>, DataError>;
 
-    /// The same rows in a database that works on questions, if they are in one.
+    /// Opens the source for query pushdown, if it supports that.
     ///
     /// # Errors
     /// If it cannot be reached.
@@ -76,10 +76,10 @@ pub struct Records {
 }
 
 impl Records {
-    /// From a path, a source and the text of a mapping.
+    /// Creates a handle from a path, a source and the text of a mapping.
     ///
     /// # Errors
-    /// Which rule of the mapping is wrong.
+    /// A message that names the invalid rule of the mapping.
     pub fn new(
         path: PathBuf,
         source: impl Into<Source>,
@@ -89,8 +89,7 @@ impl Records {
         Ok(Self { path, source: source.into(), mapping: mapping.unwrap_or_default() })
     }
 
-    /// The records as they are now, for whoever reads them more than once: a database runs its query once for all of
-    /// them. Files are read where they are.
+    /// Returns a snapshot for repeated reading, so that a database runs its query only once. Files are not copied.
     ///
     /// # Errors
     /// If the database cannot be read to the end, or there is no room for its rows.
@@ -104,26 +103,26 @@ impl Records {
         Ok(records)
     }
 
-    /// The records as a job describes them, whatever their cells hold.
+    /// Loads the records for a job tolerantly.
     ///
     /// # Errors
-    /// [`DataError`], for local eyes only; none depends on a cell.
+    /// [`DataError`], which must stay local. No error depends on a cell.
     pub fn load(&self, spec: &DataSpec, assets: &Assets) -> Result<(Dataset, Skipped), DataError> {
         let mut table = self.mapped(spec)?;
         Dataset::read_table_tolerant(&mut table, spec, assets).map_err(|e| e.of_file(&self.path))
     }
 
-    /// The records as a job describes them, if nothing is wrong with any.
+    /// Loads the records for a job, failing on any invalid record.
     ///
     /// # Errors
-    /// [`DataError`] with the line of the first thing that is.
+    /// [`DataError`] with the line of the first problem.
     pub fn load_strict(&self, spec: &DataSpec, assets: &Assets) -> Result<Dataset, DataError> {
         let mut table = self.mapped(spec)?;
         Dataset::read_table(&mut table, spec, assets).map_err(|e| e.of_file(&self.path))
     }
 
-    /// As [`Records::load`], of a job whose rows are columns; calls `seen` for each record with the cells of other columns
-    /// of its row, for the table's owner.
+    /// Like [`Records::load`], for a tabular job. Also passes each record's cells in the extra `columns` to
+    /// `on_record`, for local use by the table's owner.
     ///
     /// # Errors
     /// As [`Records::load`], also about `columns`.
@@ -138,11 +137,11 @@ impl Records {
             .map_err(|e| e.of_file(&self.path))
     }
 
-    /// What the table adds to a question's sums, in steps of a grid, whatever its cells hold. `hidden` are columns that
-    /// count as missing.
+    /// Computes the table's contribution to a query's sums, in grid steps. `hidden` columns are treated as
+    /// non-existent.
     ///
     /// # Errors
-    /// [`DataError`], for local eyes only; none depends on a cell.
+    /// [`DataError`], which must stay local. No error depends on a cell.
     pub fn count<R: RngCore + CryptoRng>(
         &self,
         spec: &QuerySpec,
@@ -155,10 +154,10 @@ impl Records {
         count(&mut table, spec, grid, rng).map_err(|e| e.of_file(&self.path))
     }
 
-    /// Counts what the table says to a question.
+    /// Builds the data quality report for a query.
     ///
     /// # Errors
-    /// If it cannot be read, lacks a column, or the mapping cannot serve the question.
+    /// If the table cannot be read or lacks a column, or the mapping is unsuitable for the query.
     pub fn report_question(&self, spec: &QuerySpec) -> Result<Report, DataError> {
         Report::of_question(&mut self.asked(spec)?, spec).map_err(|e| e.of_file(&self.path))
     }
@@ -184,7 +183,7 @@ impl Records {
         Ok(Mapped::new(self.open()?, &self.mapping).of_persons(person))
     }
 
-    /// Counts what the table says to a job whose rows are columns and not text.
+    /// Builds the data quality report for a tabular job.
     ///
     /// # Errors
     /// If it cannot be read, lacks a column, or the mapping cannot serve the job.
@@ -195,16 +194,16 @@ impl Records {
         Ok(Report { first_problem, ..report })
     }
 
-    /// Whether it is a table at all and has what the mapping reads; the number of its rows.
+    /// Validates the table's structure and that it has the columns that the mapping reads. Returns the number of rows.
     ///
     /// # Errors
-    /// [`DataError`] with the line of what is wrong.
+    /// [`DataError`] with the line of the problem.
     pub fn check(&self) -> Result<u64, DataError> {
         self.check_after(None, 0)
     }
 
-    /// As [`Records::check`], without reading a file once more whose rows [`Records::survey`] has counted, and for a
-    /// dataset of so many `declared` records: see [`check_table`].
+    /// Like [`Records::check`], but reuses a row count from [`Records::survey`] instead of reading the file again. For
+    /// `declared`, see [`check_table`].
     ///
     /// # Errors
     /// As [`Records::check`].
@@ -213,7 +212,8 @@ impl Records {
         self.check_known(counted, declared)
     }
 
-    /// The same; `counted` are the rows that the mapping lets through, where none is broken.
+    /// Validates the table. `counted` is the number of rows that pass the mapping's filter, if it is known and no row
+    /// is defective.
     fn check_known(&self, counted: Option<u64>, declared: u64) -> Result<u64, DataError> {
         let check = |mut table: Mapped<'_>| match counted {
             Some(rows) => check_counted(&table, rows, declared),
@@ -222,7 +222,7 @@ impl Records {
         let of_file = |e: DataError| e.of_file(&self.path);
         let columns: Vec<String> = self.mapping.columns().map(str::to_owned).collect();
         if self.is_elsewhere() {
-            // One connection, and the query begins once.
+            // Use one connection, and start the database query only once.
             let table = self.open()?;
             let header = Box::new(Header(table.names().unwrap_or_default()));
             Mapped::new(header, &self.mapping).select(&columns)?;
@@ -243,8 +243,8 @@ impl Records {
         Ok(table.of_persons(spec.person_column.as_deref()))
     }
 
-    /// What a file looks like, how its columns are written and how many rows it has, or which files of a folder cannot
-    /// be used; nothing of other sources.
+    /// Surveys a file for its structure, column formats and row count, or a folder for its unusable files. External
+    /// sources give empty findings.
     ///
     /// # Errors
     /// If it cannot be read, or no file of a folder can be used.
@@ -260,7 +260,7 @@ impl Records {
             return Ok(Findings::default());
         }
         if !self.mapping.knows_form() {
-            // Looks for the header and for texts over several lines, unless these are declared.
+            // Detect the header and multi-line cells, unless they are declared.
             let CsvForm { delimiter, quoting, .. } = reading.csv;
             reading.csv = CsvForm { delimiter, quoting, ..CsvForm::default() };
         }
@@ -293,12 +293,12 @@ impl Records {
         reading
     }
 
-    /// Whether the file only describes where the records are.
+    /// Returns whether the records are in an external source that the file only describes.
     fn is_elsewhere(&self) -> bool {
         matches!(self.source, Source::Origin(_))
     }
 
-    /// How the records are read, for people.
+    /// Returns a human-readable summary of the format and mapping.
     pub fn description(&self) -> String {
         let mapped = match self.mapping.columns().count() {
             0 => String::new(),
@@ -318,7 +318,7 @@ impl Records {
         &self.path
     }
 
-    /// The table as it is, before the mapping.
+    /// Opens the raw table, without the mapping.
     ///
     /// # Errors
     /// If it cannot be opened.
@@ -330,7 +330,7 @@ impl Records {
     }
 }
 
-/// Columns without a row: what can be said about a table before its rows are asked for.
+/// A table with column names and no rows, for validating a selection before any rows are fetched.
 struct Header(Vec<String>);
 
 impl Table for Header {
@@ -347,10 +347,10 @@ impl Table for Header {
     }
 }
 
-/// Where columns stand, by the rules for the header of a file.
+/// Returns the positions of `columns` in `names`, matched as in a file's header.
 ///
 /// # Errors
-/// If one is not there, or there twice.
+/// If a column is missing or ambiguous.
 pub fn places(names: &[String], columns: &[String]) -> Result<Vec<usize>, DataError> {
     let names = Names::of(names.iter().map(String::as_bytes));
     columns.iter().map(|column| names.find(column)).collect()

@@ -1,4 +1,4 @@
-//! Counts for a question in the database where the records are in one, and here otherwise.
+//! Runs a query with pushdown if the records are in a database, and otherwise by a local scan.
 
 use rand_core::{CryptoRng, RngCore};
 use tributary_job::query::{Grid, QuerySpec};
@@ -9,8 +9,8 @@ use crate::query::check_hidden;
 use crate::query::pushdown::{Counted, count_in};
 
 impl Records {
-    /// As [`Records::count`], and a database does what it can of the work. If it gives up all rows are read: that it can
-    /// sum them is no condition for an answer.
+    /// Like [`Records::count`], but pushes as much work as possible down to a database. If the database aborts the
+    /// request, all rows are read instead, so an answer never depends on the pushdown succeeding.
     ///
     /// # Errors
     /// As [`Records::count`].

@@ -1,5 +1,5 @@
-//! How many of the rows that a job would use are in each of its groups of people, and how many in none: those are counted
-//! as "other", and compared with nobody.
+//! Counts a job's usable rows in each fairness group. Rows in no group are counted as "other" and excluded from
+//! comparisons.
 
 use std::fmt::{self, Formatter};
 
@@ -11,23 +11,23 @@ use crate::source::Row;
 use crate::table::groups::{GroupColumn, GroupColumns};
 use tributary_value::matching::is_missing;
 
-/// Rows by the groups of one column.
+/// Row counts by the groups of one sensitive attribute.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct GroupReport {
     /// The column.
     pub column: String,
     /// Rows of each group.
     pub groups: Vec<(String, u64)>,
-    /// Rows in none of them.
+    /// Number of rows in no group.
     pub other: u64,
-    /// Of these, without a cell.
+    /// The rows in no group whose cell is missing.
     pub missing: u64,
-    /// What the cells of the others are.
+    /// The values of the remaining rows in no group.
     pub codes: Codes,
 }
 
 impl GroupReport {
-    /// No rows yet, of each column.
+    /// Creates an empty report for each sensitive attribute.
     pub(super) fn all(columns: &GroupColumns<'_>) -> Vec<Self> {
         let report = |column: &GroupColumn<'_>| Self {
             column: column.spec.column.clone(),
@@ -37,7 +37,7 @@ impl GroupReport {
         columns.iter().map(report).collect()
     }
 
-    /// Adds a row that is in this group of the column.
+    /// Counts a row in the given group of the column.
     pub(super) fn add(&mut self, column: &GroupColumn<'_>, group: u8, row: &Row) {
         if let Some((_, rows)) = self.groups.get_mut(usize::from(group)) {
             *rows += 1;
@@ -57,7 +57,7 @@ impl GroupReport {
         self.other > self.missing && self.groups.iter().all(|(_, rows)| *rows == 0)
     }
 
-    /// What a data steward should know before a job counts by this column; `None` if every row is in a group.
+    /// Returns a warning for the data steward if some rows are in no group.
     pub(super) fn remark(&self) -> Option<String> {
         let Self { column, groups, other, .. } = self;
         let rows = other + groups.iter().map(|(_, rows)| rows).sum::<u64>();

@@ -1,8 +1,8 @@
-//! What a table says to a job, counted: for the owner of the records, before a job runs.
+//! The data quality report, which shows the data's owner how a table fits a job before it runs.
 //!
-//! Reads every row, whatever is wrong with it, and keeps counts: how many cells each column has, how
-//! many are missing, not a number, out of the job's bounds or in no list. Everything in it depends on
-//! records and stays at the agency. Unlisted codes are kept apart, to be shown on request alone.
+//! It reads every row, valid or not, and counts each column's cells: total, missing, non-numeric, out of bounds and
+//! unlisted. All of it depends on records and stays at the agency. The unlisted values themselves are stored separately
+//! and shown only on request.
 
 mod groups;
 mod question;
@@ -29,71 +29,71 @@ use tributary_value::number::{Shape, shape_of};
 pub use self::groups::GroupReport;
 pub(crate) use self::show::NOTABLE;
 
-/// Distinct unlisted codes that are kept per column.
+/// Maximum distinct unlisted values that are recorded per column.
 const KEPT_CODES: usize = 200;
 
-/// Counts of one reading.
+/// The counts from one pass over a table.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// Rows of the table that a filter of the mapping let through.
+    /// Number of rows that pass the mapping's row filter.
     pub rows: u64,
-    /// Rows that it did not.
+    /// Number of rows that the filter drops.
     pub filtered: u64,
-    /// Those that a job leaves out, and why.
+    /// The rows that a job would skip, by reason.
     pub skipped: Skipped,
     /// Rows that a job would train on.
     pub used: u64,
-    /// Usable rows beyond the most that one node may hold.
+    /// Number of usable rows beyond the per-node record limit.
     pub beyond_cap: u64,
-    /// Persons, if the job knows any.
+    /// Number of persons, if the job has a person column.
     pub persons: Option<u64>,
     /// Rows of each label value.
     pub labels: Vec<(String, u64)>,
     /// Labels that are not among the job's values.
     pub label_codes: Codes,
-    /// That all labels are the same, in words.
+    /// A warning if all rows have the same label.
     pub same_labels: Option<String>,
     /// One entry per feature, and one for a label that is a number.
     pub columns: Vec<ColumnReport>,
-    /// One entry per column that tells groups of people apart.
+    /// One entry per sensitive attribute.
     pub groups: Vec<GroupReport>,
     /// Codes that the mapping's tables do not list.
     pub unmapped: Vec<Unmapped>,
-    /// The first thing that the strict reader would refuse.
+    /// The first error that strict reading would return.
     pub first_problem: Option<DataError>,
 }
 
-/// Cells of one feature.
+/// The cell counts of one feature.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ColumnReport {
     /// The column, or the first and last of a block.
     pub column: String,
     /// Whether it is a category.
     pub is_category: bool,
-    /// Whether the job learns what is in it, in the place of a label.
+    /// Whether the column is a training target in place of a label.
     pub is_learned: bool,
     /// Cells that were read.
     pub cells: u64,
-    /// Of these, missing.
+    /// Missing cells.
     pub missing: u64,
-    /// No finite number.
+    /// Cells that are not finite numbers.
     pub bad: u64,
-    /// Of these, numbers with a comma before the decimals.
+    /// The non-numeric cells that would be numbers with a decimal comma.
     pub decimal_commas: u64,
-    /// Of those that are not a number or in no list, made of a date that cannot be read.
+    /// The non-numeric or unlisted cells that derive from an invalid date.
     pub no_dates: u64,
-    /// Below the job's lower bound; they are clamped.
+    /// Cells below the job's lower bound, which are clamped.
     pub below: u64,
-    /// Above the job's upper bound; they are clamped.
+    /// Cells above the job's upper bound, which are clamped.
     pub above: u64,
-    /// In none of the job's values; such a cell is all zeros.
+    /// Cells whose value the job does not list, which are encoded as all zeros.
     pub unlisted: u64,
-    /// What they are.
+    /// The unlisted values.
     pub codes: Codes,
 }
 
 impl ColumnReport {
-    /// Cells that are not a number or not among the job's values, without unreadable dates.
+    /// Returns the counts of non-numeric and of unlisted cells, excluding invalid dates.
     fn without_dates(&self) -> (u64, u64) {
         let Self { bad, unlisted, no_dates, .. } = self;
         match self.is_category {
@@ -108,7 +108,7 @@ impl ColumnReport {
     }
 }
 
-/// Distinct texts with how often they occur; the first two hundred.
+/// The frequencies of the first 200 distinct texts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Codes(BTreeMap<String, u64>);
 
@@ -131,7 +131,7 @@ impl Codes {
 }
 
 impl Report {
-    /// Reads a table as a job describes it.
+    /// Scans a table and builds the report for a job's data specification.
     ///
     /// # Errors
     /// [`DataError`] if the file cannot be read or lacks a column; never for a cell.
@@ -140,7 +140,7 @@ impl Report {
         let groups = GroupReport::all(columns.groups());
         let mut report = Self { labels: label_values(spec), groups, ..Self::default() };
         let first = usize::from(spec.has_label()) + usize::from(spec.person_column.is_some());
-        // A label that is a number has bounds as features have.
+        // A numeric label has bounds, like a feature.
         let label = label_as_feature(&spec.label);
         let mut features = features(&spec.features, first);
         features.extend(self::features(label.as_slice(), 0));
@@ -188,7 +188,7 @@ impl Report {
         Ok(report)
     }
 
-    /// The same with what the job's model makes of each column.
+    /// Marks the columns that the job's model uses as training targets.
     #[must_use]
     pub fn of_job(mut self, spec: &JobSpec) -> Self {
         let columns = self.columns.iter_mut().zip(spec.learned_features());
@@ -196,10 +196,10 @@ impl Report {
         self
     }
 
-    /// Whether the strict reader would take the table.
+    /// Checks whether strict reading would accept the table.
     ///
     /// # Errors
-    /// The first thing that is wrong, with its line; or that there is nothing to train on.
+    /// The first problem, with its line, or an error if there is nothing to train on.
     pub fn verdict(self) -> Result<(), DataError> {
         let unmatched = self.columns.iter().find(|column| column.is_unmatched());
         let groups = self.groups.iter().find(|groups| groups.is_unmatched());
@@ -220,16 +220,16 @@ impl Report {
     }
 }
 
-/// A feature while its cells are counted.
+/// Accumulates the cell counts of one feature.
 struct Feature<'a> {
     spec: &'a FeatureSpec,
-    /// Where its cells stand.
+    /// The positions of the feature's cells in a row.
     places: std::ops::Range<usize>,
     listed: ValueIndex,
     report: ColumnReport,
 }
 
-/// Features whose cells stand side by side from `next` on.
+/// Creates counters for features whose cells are consecutive, starting at position `next`.
 fn features<'a>(specs: &'a [FeatureSpec], mut next: usize) -> Vec<Feature<'a>> {
     let feature = |spec: &'a FeatureSpec| {
         let (name, listed, count) = match spec {

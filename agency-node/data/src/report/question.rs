@@ -1,4 +1,4 @@
-//! What a table says to a question: which of its columns the question cannot read.
+//! The data quality report for a query, which shows the columns that the query cannot read.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::source::{Cell, Number, Row, Table, Zone};
 use crate::table::bad_rows::RowProblem;
 
 impl Report {
-    /// Reads a table as a question describes it, and counts its rows and the cells of its columns.
+    /// Scans a table and counts its rows and the cells of a query's columns.
     ///
     /// # Errors
     /// [`DataError`] if the file cannot be read or lacks a column; never for a cell.
@@ -41,7 +41,8 @@ impl Report {
         }
         report.columns = features.into_iter().map(|feature| feature.report).chain(days).collect();
         for column in &mut report.columns {
-            // A question about one airport lists that one: other values are no mistake unless there is nothing else.
+            // A query about one airport lists only that value, so unlisted values are a problem only if no cell
+            // matches.
             if !column.is_unmatched() {
                 column.unlisted = 0;
             }
@@ -57,7 +58,7 @@ fn is_time(column: &Column) -> bool {
     matches!(column, Column::Time { .. })
 }
 
-/// A column of numbers or texts as jobs that train describe it.
+/// Converts a numeric or text column to the equivalent feature of a training job.
 fn as_feature((name, column): (&String, &Column)) -> Option<FeatureSpec> {
     match column {
         Column::Number { min, max } => {
@@ -70,7 +71,7 @@ fn as_feature((name, column): (&String, &Column)) -> Option<FeatureSpec> {
     }
 }
 
-/// Columns of days, each once whatever is taken of it.
+/// Creates one report per source date column, however many of its parts the query uses.
 fn days(spec: &QuerySpec) -> Vec<ColumnReport> {
     let columns = spec.columns.iter().filter(|(_, column)| is_time(column));
     let names: BTreeSet<&str> = columns.map(|(name, column)| column.source(name)).collect();
@@ -153,7 +154,7 @@ mod tests {
             Report::of_question(&mut table, &spec).unwrap().remarks()
         };
         let found = report("weight;port;day\n3.5;JFK;3/4/2020\n3.5;JFK;2020-03-04\n1;JFK;NA\n");
-        assert_eq!(found, ["day: 50 % made of dates that cannot be read"]);
+        assert_eq!(found, ["day: 50 % derived from dates that cannot be read"]);
         assert!(report("weight;port;day\n3.5;JFK;31.1.2020\n3;JFK;\n").is_empty());
     }
 
@@ -162,6 +163,6 @@ mod tests {
         let moments = vec![Moments { columns: vec!["weight".into()], products: vec![[1, 0]] }];
         let mean = vec![Tally { moments, ..Tally::default() }];
         let found = remarks_on(mean, "weight;port\n3.5;JFK\n-1;LGA\n12;EWR\n;EWR\n");
-        assert_eq!(found, ["weight: 67 % out of the job's bounds, and count as the nearer one"]);
+        assert_eq!(found, ["weight: 67 % out of the job's bounds, and clamped to them"]);
     }
 }

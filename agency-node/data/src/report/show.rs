@@ -1,4 +1,4 @@
-//! A report as text for a terminal.
+//! Renders a report for the terminal.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -6,14 +6,14 @@ use tributary_value::number::thousands;
 
 use super::{ColumnReport, GroupReport, Report};
 
-/// Codes that are shown per column.
+/// Maximum unlisted values that are shown per column.
 const SHOWN_CODES: usize = 20;
 
-/// Share of a column's cells from which a remark is made.
+/// The fraction of a column's cells from which a problem is reported.
 pub(crate) const NOTABLE: f64 = 0.05;
 
-/// What becomes of missing cells where there is no label.
-const LEARNED: &str = "missing, and the model learns what stands in for them";
+/// The warning about missing cells in a column that is a training target.
+const LEARNED: &str = "missing, and the model learns the imputed value";
 
 /// A report to be printed.
 pub struct ReportDisplay<'a> {
@@ -22,16 +22,15 @@ pub struct ReportDisplay<'a> {
 }
 
 impl Report {
-    /// The report as text; `codes` shows cells that are in no list, which only the owner of the
-    /// records may see.
+    /// Returns a displayable report. `codes` includes the unlisted values, which only the data's owner may see.
     pub fn shown(&self, codes: bool) -> ReportDisplay<'_> {
         ReportDisplay { report: self, codes }
     }
 }
 
 impl Report {
-    /// What a data steward should know before a job runs on this table, in a line each: what of it the job would not
-    /// see. Shows no cell.
+    /// Returns one-line warnings for the data steward about data that the job would ignore or alter. They contain no
+    /// cell values.
     pub fn remarks(&self) -> Vec<String> {
         let share = |part: u64, of: u64| if of == 0 { 0.0 } else { part as f64 / of as f64 };
         let mut remarks = Vec::new();
@@ -47,7 +46,8 @@ impl Report {
                 remarks.push(format!("{:.0} % {what}", 100.0 * share(count, self.rows)));
             }
         }
-        // Normal at one agency of many; but the job's value may also be written otherwise here.
+        // A single label can be legitimate at one agency, but may also mean that the job's value is spelled
+        // differently here.
         remarks.extend(self.same_labels.clone());
         for column in &self.columns {
             let ColumnReport { column: name, cells, missing, no_dates, below, above, .. } = column;
@@ -62,8 +62,8 @@ impl Report {
             for (count, what) in [
                 (unlisted, "in none of the job's values"),
                 (bad, "not numbers"),
-                (*no_dates, "made of dates that cannot be read"),
-                (below + above, "out of the job's bounds, and count as the nearer one"),
+                (*no_dates, "derived from dates that cannot be read"),
+                (below + above, "out of the job's bounds, and clamped to them"),
             ] {
                 if share(count, cells - missing) >= NOTABLE {
                     remarks.push(format!(
@@ -87,13 +87,13 @@ impl Display for ReportDisplay<'_> {
             count => writeln!(f, "  {:>12}  {what}", thousands(count)),
         };
         line(report.rows + report.filtered, "in the table")?;
-        line(report.filtered, "not let through by the mapping's rows")?;
-        line(report.skipped.ragged, "skipped: another number of cells than the header")?;
+        line(report.filtered, "dropped by the mapping's row filter")?;
+        line(report.skipped.ragged, "skipped: a different number of cells from the header")?;
         line(report.skipped.malformed, "skipped: cannot be read in this format")?;
         line(report.skipped.not_utf8, "skipped: a cell that is not UTF-8")?;
         line(
             report.skipped.unknown_labels,
-            "skipped: the label is not one of the job's values, or no number",
+            "skipped: the label is not one of the job's values, or not a number",
         )?;
         line(report.skipped.missing_person_ids, "skipped: the person identifier is missing")?;
         line(report.skipped.no_durations, "skipped: the follow-up time is missing or below 0")?;
@@ -102,7 +102,7 @@ impl Display for ReportDisplay<'_> {
             report.skipped.beyond_person,
             "skipped: more records of one person than the job uses",
         )?;
-        line(report.beyond_cap, "skipped: beyond the most that one dataset may hold in a job")?;
+        line(report.beyond_cap, "skipped: beyond the record limit of a dataset in a job")?;
         writeln!(f, "  {:>12}  used", thousands(report.used))?;
         if let Some(persons) = report.persons {
             writeln!(f, "  {:>12}  persons", thousands(persons))?;
@@ -164,7 +164,7 @@ impl ReportDisplay<'_> {
             writeln!(f, "    none of the job's values is here: is a code table missing?")?;
         } else if share(unlisted) >= NOTABLE {
             let much = percent(unlisted);
-            writeln!(f, "    {much} in none of the job's values: the model sees nothing there")?;
+            writeln!(f, "    {much} in none of the job's values: the model treats them as missing")?;
         }
         if cells > 0 && missing == cells {
             writeln!(f, "    empty in every row: is the column's name right?")?;
@@ -183,17 +183,17 @@ impl ReportDisplay<'_> {
             let much = thousands(column.no_dates);
             writeln!(
                 f,
-                "    {much} made of a date that cannot be read: date = \"DD.MM.YYYY\" in the mapping says how the \
-                 file writes dates, with MON for a month's name. Two digits of a year are YY with first_year = 1930, the \
-                 first of the hundred that they may mean"
+                "    {much} derived from a date that cannot be read: set the file's date format in the mapping, as \
+                 in date = \"DD.MM.YYYY\", with MON for a month's name. For two-digit years, use YY with first_year \
+                 = 1930, the start of their 100-year range"
             )?;
         }
         let (bad, _) = column.without_dates();
         if share(bad) >= NOTABLE {
             let much = percent(bad);
             let hint = match 2 * column.decimal_commas > bad {
-                true => "decimal = \",\" in the mapping says that the file writes 1,5 for 1.5",
-                false => "name the texts that mean missing, or a code table",
+                true => "set decimal = \",\" in the mapping if the file writes 1,5 for 1.5",
+                false => "list the values that mean missing, or add a code table",
             };
             writeln!(f, "    {much} not numbers: {hint}")?;
         }

@@ -1,4 +1,4 @@
-//! Counts of a table with everything wrong in it, and that codes are shown on request alone.
+//! Tests the counts for a table with every kind of defect, and that unlisted values are shown only on request.
 
 use tributary_job::spec::{FeatureSpec, GroupSpec, LabelSpec, Transform};
 
@@ -94,7 +94,7 @@ fn missing_cells_are_remarked_on_where_they_are_learned() {
     let report = Report::of(&mut CsvTable::new(&table[..], b',').unwrap(), &spec.data).unwrap();
     assert!(report.remarks().is_empty());
     let report = report.of_job(&spec);
-    assert_eq!(report.remarks(), ["y: 25 % missing, and the model learns what stands in for them"]);
+    assert_eq!(report.remarks(), ["y: 25 % missing, and the model learns the imputed value"]);
     let text = report.shown(false).to_string();
     assert_eq!(text.matches("rows = \"not missing(..)\"").count(), 1, "{text}");
 }
@@ -108,9 +108,9 @@ fn what_to_do_about_cells_that_are_no_numbers_depends_on_them() {
         Report::of(&mut table, &spec).unwrap().shown(false).to_string()
     };
     let commas = shown("age;ill\n30,5;1\n41,5;0\n");
-    assert!(commas.contains("not numbers: decimal = \",\" in the mapping"), "{commas}");
+    assert!(commas.contains("not numbers: set decimal = \",\" in the mapping"), "{commas}");
     let words = shown("age;ill\nunbekannt;1\n41.5;0\n");
-    assert!(words.contains("not numbers: name the texts that mean missing"), "{words}");
+    assert!(words.contains("not numbers: list the values that mean missing"), "{words}");
 }
 
 #[test]
@@ -161,12 +161,12 @@ fn dates_that_cannot_be_read_are_named_as_dates() {
     let of = |column: &ColumnReport| (column.bad, column.unlisted, column.no_dates);
     assert_eq!((of(&report.columns[0]), of(&report.columns[1])), ((1, 0, 1), (0, 2, 1)));
     let text = report.shown(false).to_string();
-    assert!(text.contains("1 made of a date that cannot be read"), "{text}");
+    assert!(text.contains("1 derived from a date that cannot be read"), "{text}");
     assert!(!text.contains("not numbers") && !text.contains("soon"), "{text}");
     let remarks = report.remarks().join("\n");
-    assert!(remarks.contains("age: 50 % made of dates that cannot be read"), "{remarks}");
+    assert!(remarks.contains("age: 50 % derived from dates that cannot be read"), "{remarks}");
     let problem = report.verdict().unwrap_err().to_string();
-    assert!(problem.starts_with("line 3: column \"age\" is made of a date"), "{problem}");
+    assert!(problem.starts_with("line 3: column \"age\" is derived from a date"), "{problem}");
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn rows_in_no_group_are_counted_and_said() {
     assert!(!quiet.contains("secret") && open.contains("\"secret\""), "{open}");
     let remarks = report.remarks().join("\n");
     assert!(remarks.contains("sex: 1 of 6 rows are in none of the groups"), "{remarks}");
-    // A column that codes people in another way compares nobody.
+    // If the column uses different codes, no row falls into a group.
     let table = b"who,age,sex,p0,p1,ill\na,3,f,0,1,1\nb,4,f,0,1,0\n";
     let mut spec = spec;
     spec.features.truncate(1);

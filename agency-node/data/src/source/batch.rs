@@ -1,48 +1,49 @@
-//! Some thousand rows of a table, column by column: each row has a code, and each code stands for a cell.
+//! Dictionary-encoded column batches of a few thousand rows. Each row has a code per column, and each code stands for a
+//! cell.
 //!
-//! A cell comes once, with the first batch in which a row has its code. Whoever works something out of cells does so then,
-//! in the same way as for a row, and keeps the result by code. Knows no format.
+//! A cell is delivered once, with the first batch that uses its code. Consumers process it then, exactly as they would
+//! in a row, and cache the result by code. Batches are independent of the file format.
 
 use std::ops::Range;
 
 use super::row::Row;
 
-/// Most rows of a batch.
+/// Maximum number of rows in a batch.
 pub(crate) const BATCH: usize = 4096;
 
-/// Rows of a table. The buffers are used again for the next ones.
+/// A batch of rows. Its buffers are reused for the next batch.
 #[derive(Debug, Default)]
 pub struct Batch {
     /// Rows that have a code in every column.
     pub(crate) rows: usize,
     /// Further rows, which have a [`Defect`](super::Defect) and no codes.
     pub(crate) defective: u64,
-    /// The chosen columns.
+    /// The selected columns.
     pub(crate) columns: Vec<Coded>,
 }
 
-/// One column of a batch.
+/// One dictionary-encoded column of a batch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Coded {
-    /// Of each row. One cell may have several codes.
+    /// The code of each row. The same cell may have several codes.
     pub(crate) codes: Vec<u32>,
-    /// Codes below this one stand for what they did in the batch before.
+    /// Codes below this value keep their meaning from the previous batch.
     pub(crate) known: usize,
-    /// The cells of the codes from there on.
+    /// The cells of the new codes, starting with code `known_codes`.
     pub(crate) fresh: Row,
 }
 
-/// Which cells of a [`Row`] are those of a column, for whoever changes rows and batches alike.
+/// Maps columns to the cells of a [`Row`], so that the same code can transform rows and dictionary entries.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Places {
-    /// It is a row: one of each.
+    /// An ordinary row, with one cell per column.
     OfRow,
-    /// It has so many cells, all of one column.
+    /// Dictionary entries: `cells` cells that all belong to `column`.
     OfColumn { column: usize, cells: usize },
 }
 
 impl Places {
-    /// Those of a column.
+    /// Returns the range of cells that belong to a column.
     #[inline]
     pub(crate) fn of(self, wanted: usize) -> Range<usize> {
         match self {
@@ -53,24 +54,24 @@ impl Places {
 }
 
 impl Batch {
-    /// Whether every row can be read, and every fresh cell is UTF-8, also those of rows that a filter took out.
+    /// Returns whether every row is readable and every new cell is UTF-8, including those of filtered rows.
     pub fn is_readable(&self) -> bool {
         self.defective == 0 && self.columns.iter().all(|column| column.fresh.is_text())
     }
 
-    /// Of each column the cells that no batch before had. To change one changes it in all rows that have it.
+    /// Returns each column's new dictionary entries. Changing one changes every row that uses it.
     pub fn fresh(&mut self) -> impl Iterator<Item = &mut Row> {
         self.columns.iter_mut().map(|column| &mut column.fresh)
     }
 
-    /// Empties it, for so many columns.
+    /// Resets the batch to `width` empty columns.
     pub(crate) fn start(&mut self, width: usize) {
         (self.rows, self.defective) = (0, 0);
         self.columns.resize_with(width, Coded::default);
         self.columns.iter_mut().for_each(|column| column.start(0));
     }
 
-    /// Lets somebody change the fresh cells, each by itself.
+    /// Applies a cell-wise transformation to each column's new dictionary entries.
     pub(crate) fn change(&mut self, change: impl Fn(&mut Row, Places)) {
         for (column, Coded { fresh, .. }) in self.columns.iter_mut().enumerate() {
             let cells = fresh.len();
@@ -78,11 +79,11 @@ impl Batch {
         }
     }
 
-    /// Keeps the rows of which `keep` says so, in their order.
+    /// Keeps the rows for which `keep` is true, in order.
     pub(crate) fn retain(&mut self, keep: &[bool]) {
         self.rows = keep.iter().filter(|keep| **keep).count();
         for Coded { codes, .. } in &mut self.columns {
-            // Without a jump that depends on a row.
+            // Compact without a data-dependent branch.
             let mut kept = 0;
             for (at, keep) in keep.iter().enumerate() {
                 let code = codes.get(at).copied().unwrap_or(0);
@@ -95,28 +96,28 @@ impl Batch {
 }
 
 impl Coded {
-    /// Empties it, with so many codes that stay.
+    /// Resets the column, keeping the meaning of the first `known` codes.
     pub(crate) fn start(&mut self, known: usize) {
         self.known = known;
         self.codes.clear();
         self.fresh.start(0, 0);
     }
 
-    /// Makes it a column whose rows all have one cell: the first of `fresh`, which is missing until it is set.
+    /// Makes the column constant. All rows refer to the first of `new_cells`, which is missing until it is set.
     pub(crate) fn fill(&mut self, rows: usize) {
         self.start(0);
         self.fresh.push();
         self.codes.resize(rows, 0);
     }
 
-    /// Brings what is kept by code up to date; `of` gets the place of each fresh cell.
+    /// Updates a per-code cache. `compute` is called with the index of each new cell.
     #[inline]
     pub(crate) fn update<T>(&self, by_code: &mut Vec<T>, of: impl FnMut(usize) -> T) {
         by_code.truncate(self.known);
         by_code.extend((0..self.fresh.len()).map(of));
     }
 
-    /// What is kept by code, for each row; `none` for a code that it lacks.
+    /// Looks up each row's code in a per-code cache, with `default` for a code that the cache lacks.
     #[inline]
     pub(crate) fn each<'a, T: Copy>(
         &'a self,

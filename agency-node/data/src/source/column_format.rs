@@ -1,4 +1,4 @@
-//! How a column is written, where a cell alone does not say: `1,234` may be thousands or decimals, `3/4/2020` March or
+//! Column formats, which resolve ambiguous cells: `1,234` may be thousands or decimals, `3/4/2020` March or
 //! April, `f` false or female.
 //!
 //! The format is declared, or inferred once at registration, and stored with the dataset. If it were inferred at every
@@ -12,13 +12,13 @@ use super::row::{Cell, Number, Row};
 use tributary_value::calendar::Pattern;
 use tributary_value::number::{amount, with_comma, with_point};
 
-/// How the file writes a column.
+/// The format of a column in the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ColumnFormat {
-    /// What stands before the decimals, `.` or `,`; the other one may stand between thousands.
+    /// The decimal mark, `.` or `,`. The other character may separate thousands.
     pub decimal: Option<char>,
-    /// How dates are written: `M/D/YYYY`, `D-MON-YY`.
+    /// The date pattern, such as `M/D/YYYY` or `D-MON-YY`.
     pub date: Option<String>,
     /// The first of the hundred years that `YY` may mean: with 1930 that is 1930 to 2029.
     pub first_year: Option<u16>,
@@ -27,39 +27,39 @@ pub struct ColumnFormat {
     pub truth: bool,
 }
 
-/// Whether a pattern of dates, and the first year of its hundred, make sense together.
+/// Validates a date pattern together with its `first_year`.
 ///
 /// # Errors
-/// What does not.
+/// A description of the invalid setting.
 pub(crate) fn check_date(date: Option<&str>, first_year: Option<u16>) -> Result<(), String> {
     match date {
         Some(date) => match Pattern::new(date, first_year) {
             Ok(_) => Ok(()),
             Err(problem) => Err(format!("date = {date:?}: {problem}")),
         },
-        None if first_year.is_some() => Err("first_year has no meaning without date".into()),
+        None if first_year.is_some() => Err("first_year requires date".into()),
         None => Ok(()),
     }
 }
 
 impl ColumnFormat {
-    /// Whether it makes sense.
+    /// Validates the format.
     ///
     /// # Errors
-    /// What does not.
+    /// A description of the invalid setting.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.decimal.is_some_and(|mark| !matches!(mark, '.' | ',')) {
-            return Err("decimal is \".\" or \",\"".into());
+            return Err("decimal must be \".\" or \",\"".into());
         }
         check_date(self.date.as_deref(), self.first_year)
     }
 
-    /// Says what a cell means; what is written otherwise stays as it is.
+    /// Interprets a cell according to this format. A cell that does not match is unchanged.
     pub fn apply(&self, row: &mut Row, at: usize) {
         self.apply_in(row, at, &Zone::default());
     }
 
-    /// As [`ColumnFormat::apply`], with moments that are told by the clock of `zone`.
+    /// Like [`ColumnFormat::apply`], and converts timestamps with a UTC offset to `zone`.
     pub(crate) fn apply_in(&self, row: &mut Row, at: usize, zone: &Zone) {
         let date = |text: &str| {
             let pattern = Pattern::new(self.date.as_deref()?, self.first_year).ok()?;
@@ -69,7 +69,7 @@ impl ColumnFormat {
             let date = date(&number.to_string());
             return date.iter().for_each(|date| row.set_text(at, date.as_bytes()));
         }
-        // What the format of the file says to be a number is that one.
+        // A numeric value from the file format itself takes precedence.
         let (Cell::Text(text), None) = (row.cell(at), row.meaning(at)) else { return };
         let Ok(text) = std::str::from_utf8(text) else { return };
         // A cell that the format does not affect stays untouched, so that it is read exactly as without a format.
@@ -81,7 +81,7 @@ impl ColumnFormat {
             Some(_) => Some(with_point(text).filter(differs)),
             None => None,
         };
-        // The text stays: a job may list it as it is.
+        // Keep the text, because a job may list it as a category.
         if let Some(number) = number.flatten() {
             return row.set_meaning(at, Number::Finite(number));
         }

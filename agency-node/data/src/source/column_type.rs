@@ -1,8 +1,8 @@
-//! What the columns of a table were when its dataset was registered.
+//! The column types that are stored when a dataset is registered.
 //!
-//! Programs give a column one type, and one cell may change it: a day that there is not makes texts of all dates, a missing
-//! identifier makes decimals of whole numbers. What a column was is kept with the dataset, so that its other cells go on
-//! being read as that.
+//! Exporting programs give a column one type, and a single cell can change it: an invalid date turns all dates into
+//! texts, and a missing identifier turns integers into decimals. The stored type ensures that the other cells are still
+//! read as before.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use super::column_key;
 
-/// What a column holds, where another type of the file would change how its cells are read.
+/// A column's type, stored where a change of type in the file would alter how its cells are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ColumnType {
@@ -20,12 +20,12 @@ pub enum ColumnType {
     Whole,
     /// Other numbers.
     Numbers,
-    /// Days or moments.
+    /// Dates or timestamps.
     Dates,
 }
 
 impl ColumnType {
-    /// As it is written in a mapping.
+    /// Returns the type's name in a mapping.
     pub fn name(self) -> &'static str {
         match self {
             Self::Whole => "whole",
@@ -34,7 +34,7 @@ impl ColumnType {
         }
     }
 
-    /// What a column is that two files of one table have so; `None` if it is neither.
+    /// Returns the common type of a column in two files of one table, or `None` if the types are incompatible.
     pub(super) fn with(self, other: Self) -> Option<Self> {
         match (self, other) {
             (Self::Dates, Self::Dates) => Some(Self::Dates),
@@ -45,17 +45,17 @@ impl ColumnType {
     }
 }
 
-/// The types that are known of a table, by column.
+/// The stored types of a table, by column.
 #[derive(Debug, Clone, Default)]
 pub struct ColumnTypes(Arc<BTreeMap<String, ColumnType>>);
 
 impl ColumnTypes {
-    /// From names as the file has them.
+    /// Creates the lookup from column names as the file spells them.
     pub fn new(types: &BTreeMap<String, ColumnType>) -> Self {
         Self(Arc::new(types.iter().map(|(name, kind)| (column_key(name), *kind)).collect()))
     }
 
-    /// What a column was; `None` if nobody has kept it.
+    /// Returns a column's stored type, if it has one.
     pub(crate) fn of(&self, column: &str) -> Option<ColumnType> {
         if self.0.is_empty() {
             return None;
@@ -63,7 +63,7 @@ impl ColumnTypes {
         self.0.get(&column_key(column)).copied()
     }
 
-    /// Whether nothing is known.
+    /// Returns whether no types are stored.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

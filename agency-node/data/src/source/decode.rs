@@ -1,10 +1,11 @@
-//! Text of any encoding as UTF-8.
+//! Transcodes text to UTF-8.
 //!
-//! What a file marks is followed: a byte-order mark, or the zero bytes that UTF-16 has between letters. Other
-//! encodings cannot be told apart by looking, so somebody has to name them. Bytes of a file that is UTF-8 go through
-//! as they are, also those that are wrong: whose row they are in is for the reader to say. A file of UTF-16 that has lost a byte
-//! cannot be read from there on. To look for line ends between its letters would find them in texts, too, and who writes one
-//! could add any number of rows.
+//! The encoding is detected from a byte order mark or from the zero bytes of UTF-16. Other encodings cannot be detected
+//! and must be declared. UTF-8 input passes through unchanged, including invalid bytes, so that the table reader can
+//! attribute them to a row.
+//!
+//! A UTF-16 file that has lost a byte is unreadable from that point. Resynchronising on misaligned line ends would also
+//! match inside texts, which would let the author of one cell inject any number of rows.
 
 use std::io::{self, Read};
 
@@ -12,24 +13,24 @@ use encoding_rs::{CoderResult, Decoder, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 use super::{Notes, Structure};
 
-/// Bytes that are looked at, and decoded at a time.
+/// Number of bytes that are examined for detection, and decoded at a time.
 const CHUNK: usize = 1 << 16;
 
-/// A source whose bytes are UTF-8.
+/// A reader that yields its source as UTF-8.
 pub struct Decoded<R> {
     source: R,
-    /// Bytes as they came, from `at` on still to be given out or decoded.
+    /// Raw input. The bytes from `at` on have not been consumed.
     input: Vec<u8>,
     at: usize,
     declared: Option<&'static Encoding>,
-    /// Whether `declared` holds whatever the first bytes are.
+    /// Whether `declared` applies regardless of the first bytes.
     is_fixed: bool,
     begun: bool,
     /// `None` for a file that is UTF-8.
     other: Option<Other>,
 }
 
-/// What is decoded from another encoding.
+/// The state of transcoding from an encoding other than UTF-8.
 struct Other {
     decoder: Decoder,
     output: Vec<u8>,
@@ -38,7 +39,7 @@ struct Other {
 }
 
 impl<R: Read> Decoded<R> {
-    /// `declared` is what somebody says about a file that marks nothing.
+    /// Wraps `source`. The `declared` encoding applies if there is no byte order mark.
     pub fn new(source: R, declared: Option<&'static Encoding>) -> Self {
         Self {
             source,
@@ -62,7 +63,7 @@ impl<R: Read> Decoded<R> {
         Notes { structure: Structure { encoding, ..Structure::default() }, ..Notes::default() }
     }
 
-    /// Looks at the first bytes.
+    /// Detects the encoding from the first bytes.
     fn begin(&mut self) -> io::Result<()> {
         self.refill()?;
         self.begun = true;
@@ -80,7 +81,7 @@ impl<R: Read> Decoded<R> {
         Ok(())
     }
 
-    /// Reads the next bytes as they come; `false` at the end.
+    /// Reads the next chunk of raw input. Returns `false` at the end.
     fn refill(&mut self) -> io::Result<bool> {
         self.at = 0;
         self.input.clear();
@@ -89,7 +90,7 @@ impl<R: Read> Decoded<R> {
     }
 }
 
-/// UTF-16 without a mark: every other byte of a header in Latin letters is zero.
+/// Detects UTF-16 without a byte order mark: every other byte of a header in Latin letters is zero.
 fn wide(first: &[u8]) -> Option<&'static Encoding> {
     match first {
         [a, 0, b, 0, ..] if *a != 0 && *b != 0 => Some(UTF_16LE),
@@ -105,7 +106,7 @@ impl<R: Read> Read for Decoded<R> {
         }
         let Some(mut other) = self.other.take() else {
             if self.at >= self.input.len() {
-                // What was looked at is given out; the rest needs no copy.
+                // The examined prefix is consumed, so read directly without copying.
                 return self.source.read(out);
             }
             return Ok(give(&self.input, &mut self.at, out));
@@ -126,8 +127,8 @@ impl<R: Read> Read for Decoded<R> {
     }
 }
 
-/// Whether text that is not UTF-8 has its umlauts and accents where MS-DOS had them. Windows has quotation marks there,
-/// and none stands between two letters.
+/// Returns whether non-UTF-8 text seems to use an MS-DOS code page. Its umlauts and accents are punctuation in
+/// Windows-1252, which does not occur between two letters.
 pub(super) fn is_of_dos(text: &[u8]) -> bool {
     text.windows(3).any(|letters| {
         matches!(letters, [first, 0x81 | 0x82 | 0x84 | 0x87 | 0x88 | 0x94, last]
@@ -135,7 +136,7 @@ pub(super) fn is_of_dos(text: &[u8]) -> bool {
     })
 }
 
-/// A whole text as UTF-8, as far as it marks what it is, with line ends as one character.
+/// Converts a whole text to UTF-8 if its encoding is detectable, and replaces CRLF with LF.
 pub(super) fn text(bytes: Vec<u8>) -> Vec<u8> {
     let mut text = bytes;
     if Encoding::for_bom(&text).is_some() || wide(&text).is_some() {
@@ -158,7 +159,7 @@ pub(super) fn text(bytes: Vec<u8>) -> Vec<u8> {
     unix
 }
 
-/// Copies what fits.
+/// Copies as many bytes as fit into `out`, and advances `at`.
 fn give(from: &[u8], at: &mut usize, out: &mut [u8]) -> usize {
     let rest = from.get(*at..).unwrap_or_default();
     let count = rest.len().min(out.len());
@@ -199,7 +200,7 @@ mod tests {
         assert_eq!(text(b"a\r\n\r\nb\r".to_vec()), b"a\n\nb\r");
     }
 
-    /// Letters whose halves are a line feed beside each other.
+    /// Uses adjacent characters whose misaligned halves form a line feed.
     #[test]
     fn no_text_of_utf_16_has_a_line_end_between_its_letters() {
         let text = "1,\u{a15}\u{6100}\u{2c00}\u{a00}\u{6200}\n2,b\n";
@@ -225,7 +226,7 @@ mod tests {
     fn what_is_not_marked_is_as_somebody_says_or_as_it_is() {
         assert_eq!(read(b"caf\xe9", Some(WINDOWS_1252)), "café".as_bytes());
         assert_eq!(read(b"caf\xe9", None), b"caf\xe9");
-        // A mark says more than a name.
+        // A byte order mark overrides the declared encoding.
         assert_eq!(read("\u{feff}é".as_bytes(), Some(WINDOWS_1252)), "é".as_bytes());
         assert_eq!((read(b"", None), read(b"a", None)), (Vec::new(), b"a".to_vec()));
     }

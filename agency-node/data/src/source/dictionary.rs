@@ -1,34 +1,35 @@
-//! Gives the values of a column their codes (see [`super::batch`]), and remembers a bounded number of them.
+//! A bounded dictionary that assigns codes to the values of a column (see [`super::batch`]).
 //!
-//! Two values get one code only if all their bits are the same, so no row decides what another one is. A value that is not
-//! found again gets another code, which costs time and nothing else: a search gives up after a few places, and values that
-//! were chosen to collide are no slower than values that all differ. Knows bits and not what they mean.
+//! Two values share a code only if they are bit-identical, so no row affects how another is read. A value that is not
+//! found again gets a new code, which only costs time. Probing stops after a few slots, so values that are crafted to
+//! collide are no slower than values that all differ. The dictionary does not interpret values.
 
 use super::batch::{BATCH, Coded};
 use super::row::Row;
 
-/// The code of a cell that is not there.
+/// The code of a missing cell.
 pub(crate) const MISSING: u32 = 0;
 
-/// Values that are remembered of each column where few are read; else as many as a batch has rows. Beginning anew takes
-/// time, and whoever asks chooses the columns: with a limit for each width they could find a column's number of values.
+/// Maximum entries per column when few columns are read; otherwise the limit is the batch size. There are only two
+/// limits, because a reset takes time and the researcher chooses the columns: a limit per width would reveal a column's
+/// cardinality through timing.
 const MOST_VALUES: usize = 1 << 16;
 const FEW_COLUMNS: usize = 8;
 
-/// Bytes of long texts that are remembered, for each value that may be.
+/// The storage allowance for long texts, in bytes per allowed entry.
 const BYTES_PER_VALUE: usize = 32;
 
-/// Places at which a value is looked for.
+/// Maximum slots probed per lookup.
 const PROBES: usize = 8;
 
-/// Places at first, a power of two.
+/// The initial number of slots, a power of two.
 const FIRST_SLOTS: usize = 1 << 11;
 
-/// The bits of a place that hold a code. The others hold some of its key's hash, so that few other keys are looked at.
+/// The bits of a slot that hold the code. The rest hold a tag from the key's hash, which avoids most key comparisons.
 const CODE: u32 = (1 << 17) - 1;
 const _: () = assert!(MOST_VALUES + BATCH < CODE as usize);
 
-/// Longest text that is its own key, with its length in the last byte.
+/// Maximum length of a text that is stored inline in its key, with its length in the last byte.
 const SHORT: usize = 15;
 
 /// 2^64 over the golden ratio (Knuth, The Art of Computer Programming 3, 6.4).
@@ -37,29 +38,30 @@ const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 /// The codes of one column, whose values are either all numbers or all texts.
 #[derive(Debug)]
 pub(crate) struct Dictionary {
-    /// Codes by the hash of their keys; [`MISSING`] is a free place.
+    /// An open-addressing hash table of codes. [`MISSING`] marks a free slot.
     slots: Vec<u32>,
-    /// Codes by their keys, of small whole numbers: one look at memory, and not two.
+    /// A direct lookup table for small integers, which takes one memory access instead of two.
     small: Vec<u32>,
-    /// By code: a number's bits, a short text, or where in `long` a longer one ends, above its hash.
+    /// The key of each code: a number's bits, a short text, or a long text's end offset in `long` (high half) and hash
+    /// (low half).
     keys: Vec<u128>,
-    /// Longer texts, each with its length behind it.
+    /// The long texts, each followed by its length.
     long: Vec<u8>,
     most: usize,
 }
 
-/// A free place for a key, and the part of its hash that is kept there.
+/// A free slot for a key, and the hash tag to store in it.
 type Free = (usize, u32);
 
 impl Dictionary {
-    /// For one of so many columns.
+    /// Creates the dictionary for one of `width` columns.
     pub(crate) fn new(width: usize) -> Self {
         let most = if width <= FEW_COLUMNS { MOST_VALUES } else { BATCH };
         let (small, keys, long) = Default::default();
         Self { slots: vec![MISSING; FIRST_SLOTS], small, keys, long, most }
     }
 
-    /// Begins a batch; all codes are forgotten if there are too many, or if somebody asks for that.
+    /// Starts a batch. The dictionary is reset if it is full or `reset` is true.
     pub(crate) fn start(&mut self, column: &mut Coded, forget: bool) {
         if forget || self.is_full() {
             self.slots.fill(MISSING);
@@ -74,12 +76,13 @@ impl Dictionary {
         }
     }
 
-    /// Whether the next batch will begin anew.
+    /// Returns whether the next batch will reset the dictionary.
     pub(crate) fn is_full(&self) -> bool {
         self.keys.len() > self.most || self.long.len() > self.most * BYTES_PER_VALUE
     }
 
-    /// The code of a value with these bits. Of a new one `put` writes the cell, at a place of `fresh`.
+    /// Returns the code of the value with these bits. For a new value, `put` writes its cell at the given position of
+    /// `new_cells`.
     #[inline(always)]
     pub(crate) fn code(
         &mut self,
@@ -97,7 +100,7 @@ impl Dictionary {
         }
     }
 
-    /// As [`Dictionary::code`], of the text that is the first `length` of these bytes.
+    /// Like [`Dictionary::code`], for the text in the first `length` bytes.
     #[inline(always)]
     pub(crate) fn code_of_text(
         &mut self,
@@ -135,7 +138,7 @@ impl Dictionary {
         })
     }
 
-    /// The code whose key is the same, or else a free place for it, if there is one.
+    /// Returns the code with a matching key. Otherwise the error holds a free slot, if probing found one.
     #[inline(always)]
     fn find(&self, key: u128, is_same: impl Fn(u128) -> bool) -> Result<u32, Option<Free>> {
         let high = if is_long(key) { 0 } else { (key >> 64) as u64 };
@@ -201,7 +204,7 @@ impl Dictionary {
     }
 }
 
-/// The last byte of a long text's key.
+/// The marker in the last byte of a long text's key.
 const LONG: u128 = 0xff << (8 * SHORT);
 
 #[inline(always)]
@@ -209,7 +212,7 @@ fn is_long(key: u128) -> bool {
     key >= LONG
 }
 
-/// The first sixteen bytes as a number, with zeros for those that are not there.
+/// Returns the first sixteen bytes as a little-endian integer, padded with zeros.
 #[inline(always)]
 fn first_bytes(bytes: &[u8]) -> u128 {
     match bytes.first_chunk() {
@@ -230,7 +233,8 @@ mod tests {
         for batch in 0..40 {
             dictionary.start(&mut column, false);
             restarts += usize::from(column.known == 0);
-            // Texts that begin or end alike, or differ by zero bytes alone, on both sides of the longest short one.
+            // Texts that share a prefix or suffix, or differ only in zero bytes, with lengths on both sides of the
+            // short-text limit.
             let text = |row: usize| match row % 4 {
                 0 => "\0".repeat(row % 41 + 1),
                 1 => format!("{}{}", "x".repeat(row % 19), row * batch),

@@ -1,4 +1,4 @@
-//! An error, with the file that it is about.
+//! Attaches the file name to an error.
 
 use std::path::Path;
 
@@ -6,7 +6,8 @@ use super::{name_of, parquet_parts};
 use crate::error::{DataError, line_prefix};
 
 impl DataError {
-    /// The same error, naming the file it is about; of a folder the one whose number it has for a line.
+    /// Adds the file's path to the error. For a folder with one record per file, the line number is replaced by that
+    /// file's name.
     pub fn of_file(self, path: &Path) -> Self {
         if let Self::Io { source, .. } = self {
             return Self::Io { path: path.to_owned(), source };

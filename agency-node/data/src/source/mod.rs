@@ -1,10 +1,9 @@
-//! Tables as they come: CSV, JSON lines, Parquet, Excel, fixed-width text, folders of texts or images, or whatever else
-//! implements [`Table`].
+//! Table readers for CSV, JSON lines, Parquet, Excel, fixed-width text and folders of texts or images, behind the
+//! [`Table`] trait.
 //!
-//! A table gives out rows of cells, one after the other, of the columns that were asked for; nothing
-//! but the row in hand and what the format needs to find it is in memory. Knows formats and nothing
-//! of specifications, mappings or models. Whether a table can be opened may depend on its header or
-//! schema, never on a cell: a row that cannot be read is given out with its [`Defect`].
+//! A table streams rows of the selected columns, and holds only the current row and the format's own buffers in memory.
+//! This module is independent of job specifications, mappings and models. Whether a table can be opened may depend on
+//! its header or schema but never on a cell: an unreadable row is returned with its [`Defect`].
 
 mod background;
 pub(crate) mod batch;
@@ -49,7 +48,7 @@ pub use format::folder::{Content, Folder, Shape};
 pub use format::json::JsonLines;
 pub use format::parquet::{ParquetFolder, ParquetTable, parquet_parts};
 
-/// How a table is written down.
+/// The file format of a table.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
 )]
@@ -72,8 +71,8 @@ pub enum Format {
 }
 
 impl Format {
-    /// What the name of a file says: `.parquet` and `.pq`, `.jsonl`, `.ndjson` and `.json`, `.xlsx` and `.xlsm`, otherwise
-    /// CSV. A final `.gz` or `.zip` is ignored.
+    /// Infers the format from the file name: `.parquet` and `.pq`, `.jsonl`, `.ndjson` and `.json`, `.xlsx` and
+    /// `.xlsm`, otherwise CSV. A final `.gz` or `.zip` is ignored.
     pub fn of(path: &Path) -> Self {
         let extension =
             unpacked_name(path).extension().and_then(|e| e.to_str()).unwrap_or_default();
@@ -85,7 +84,7 @@ impl Format {
         }
     }
 
-    /// How it is called in configurations.
+    /// Returns the format's name in configuration files.
     pub fn name(self) -> &'static str {
         match self {
             Self::Csv => "csv",
@@ -111,22 +110,22 @@ pub fn table_name(path: &Path) -> String {
     unpacked_name(path).file_stem().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// How a file is to be read.
+/// Options for reading a file.
 #[derive(Debug, Clone)]
 pub struct Reading {
-    /// Its format.
+    /// The file format.
     pub format: Format,
-    /// Where in the file the table is.
+    /// The table's location within the file.
     pub part: Part,
-    /// What is known of a CSV file.
+    /// The known parts of the CSV dialect.
     pub csv: CsvForm,
-    /// How text is encoded that is neither UTF-8 nor marked.
+    /// The encoding of text that is not UTF-8 and has no byte order mark.
     pub encoding: Option<&'static encoding_rs::Encoding>,
-    /// Which clock instants are told by.
+    /// The time zone to which timestamps with a UTC offset are converted.
     pub zone: Zone,
-    /// What the images of a folder become.
+    /// The shape to which the images of a folder are converted.
     pub shape: Option<Shape>,
-    /// What columns of Parquet files were when the dataset was registered.
+    /// The column types that were stored at registration.
     pub types: ColumnTypes,
     /// Whether rows of a CSV file whose cells are all empty count. Predictions need them; nodes skip them.
     pub keeps_blank_rows: bool,
@@ -139,9 +138,9 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// What the name of the file says; the file itself says the rest.
+    /// Infers the format from the path. All other options are left to be detected from the content.
     pub fn of(path: &Path) -> Self {
-        // Of a folder without another word it is the only one that makes a table.
+        // Parquet is the only format in which a folder is a table without further settings.
         let format = if path.is_dir() { Format::Parquet } else { Format::of(path) };
         let (part, csv, zone, types) = Default::default();
         Self {
@@ -160,15 +159,15 @@ impl Reading {
     }
 }
 
-/// What to do about a folder that is to be one table.
-const FOLDER: &str = "it is a folder without Parquet files, which would be one table: --format texts or --format pictures \
-                      says that each of its files is a record; any other table is one file";
+/// The error message for a folder that is opened as a single table.
+const FOLDER: &str = "it is a folder without Parquet files: use --format texts or --format pictures to read each file as a record; any \
+ other table must be a single file";
 
-/// Opens a file or folder. One with Parquet files is one table.
+/// Opens a file or folder. A folder of Parquet files is one table.
 ///
 /// # Errors
 /// [`DataError::Io`], [`DataError::Empty`] (no header), [`DataError::Malformed`] (no Parquet file) or
-/// [`DataError::Mapping`] (nobody says how large images are to be). None of them depends on a cell.
+/// [`DataError::Mapping`] (no image size is declared). None of them depends on a cell.
 pub fn open(path: &Path, reading: Reading) -> Result<Box<dyn Table>, DataError> {
     let (types, zone) = (reading.types.clone(), reading.zone.clone());
     let table: Result<Box<dyn Table>, DataError> = match (reading.format, reading.shape) {

@@ -1,7 +1,7 @@
-//! Finding a column by its name.
+//! Column lookup by name.
 //!
-//! The name as it is written counts first. Otherwise the same letters do, whatever their case and however accents and
-//! blanks are stored, if one column alone has them.
+//! An exact match takes precedence. Otherwise a name matches regardless of case and of how accents and spaces are
+//! encoded, provided that only one column does.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -10,31 +10,31 @@ use crate::error::DataError;
 use tributary_settings::nearest::nearest;
 use tributary_value::matching::fold;
 
-/// What all ways to write a column's name have in common.
+/// Returns the normalised form that all spellings of a column name share.
 pub fn column_key(name: &str) -> String {
     fold(name)
 }
 
-/// Adds a column to those that will be chosen from a table; its place in the rows.
+/// Appends a column to a selection, and returns its position in the rows.
 pub(crate) fn want(wanted: &mut Vec<String>, column: &str) -> usize {
     wanted.push(column.to_owned());
     wanted.len() - 1
 }
 
-/// The same, unless it is among them already.
+/// Returns a column's position in a selection, appending it only if it is absent.
 pub(crate) fn want_once(wanted: &mut Vec<String>, column: &str) -> usize {
     wanted.iter().position(|known| known == column).unwrap_or_else(|| want(wanted, column))
 }
 
-/// Names of columns and where they stand.
+/// An index from column names to positions.
 pub struct Names<'a> {
     names: Vec<&'a [u8]>,
-    /// `None` for a name that stands there twice.
+    /// The position of each exact name, or `None` if the name occurs more than once.
     exact: HashMap<&'a [u8], Option<usize>>,
 }
 
 impl<'a> Names<'a> {
-    /// The names in their order.
+    /// Indexes the names, which are in column order.
     pub fn of(names: impl Iterator<Item = &'a [u8]>) -> Self {
         let names: Vec<&[u8]> = names.map(<[u8]>::trim_ascii).collect();
         let mut exact = HashMap::new();
@@ -44,7 +44,7 @@ impl<'a> Names<'a> {
         Self { names, exact }
     }
 
-    /// Where a column stands.
+    /// Returns a column's position.
     ///
     /// # Errors
     /// [`DataError::MissingColumn`] or [`DataError::AmbiguousColumn`].
@@ -84,6 +84,6 @@ mod tests {
         assert_eq!((of("A").unwrap(), of("a").unwrap()), (3, 4));
         assert!(matches!(of("x"), Err(DataError::AmbiguousColumn { .. })));
         let missing = of("ages").unwrap_err().to_string();
-        assert!(missing.ends_with("is \"Age\" meant?"), "{missing}");
+        assert!(missing.ends_with("did you mean \"Age\"?"), "{missing}");
     }
 }

@@ -1,4 +1,4 @@
-//! The settings that say where in a file its table is: the worksheet, the member of an archive, the fixed-width layout.
+//! The settings that locate a table within a file: the worksheet, the archive member and the fixed-width layout.
 
 use serde::Serialize;
 use tributary_value::terminal::printable;
@@ -6,10 +6,10 @@ use tributary_value::terminal::printable;
 use super::Layout;
 use crate::error::DataError;
 
-/// Most names that a message lists.
+/// Maximum number of names that a message lists.
 const MAX_LISTED: usize = 12;
 
-/// Where in a file the table is. The fields are the keys of the same names under `[file]` of a mapping.
+/// The location of a table within a file. The fields are the keys of the same names under `[file]` of a mapping.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Part {
     /// The worksheet of a workbook.
@@ -40,7 +40,7 @@ impl Part {
     }
 }
 
-/// The refusal of a file in which the setting `key` has to choose among several `names`, or names none of them.
+/// Builds the error for a file in which the setting `key` must select one of `names` but is absent or matches none.
 pub(super) fn choice_needed(problem: &str, key: &str, names: &[String]) -> DataError {
     let listed = names.iter().take(MAX_LISTED).map(|name| format!("\"{}\"", printable(name)));
     let more = if names.len() > MAX_LISTED { " and others" } else { "" };

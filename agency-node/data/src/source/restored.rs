@@ -1,8 +1,9 @@
 //! Reads text cells according to the type that their column had when the dataset was registered.
 //!
-//! Programs such as pandas respell a whole column because of one cell: `50` becomes `50.0` when a value is missing. This
-//! module undoes what a cell shows by itself. Its result depends only on the cell and the stored type. It must never consult
-//! other rows, because one row could then change the value of all others, which the noise does not cover.
+//! Programs such as pandas respell a whole column because of one cell: `50` becomes `50.0` when a value is missing.
+//! This module reverses the changes that are evident from the cell itself. Its result depends only on the cell and the
+//! stored type. It must never consult other rows, because one row could then change the value of all others, which the
+//! noise does not cover.
 
 use tributary_value::calendar::{Moment, Pattern};
 use tributary_value::number::{with_comma, with_point};
@@ -63,10 +64,10 @@ fn unambiguous_comma_number(text: &[u8]) -> Option<f64> {
     with_comma(text).filter(|_| with_point(text).is_none())
 }
 
-/// A moment, with its offset from UTC in seconds if the text has one.
+/// A timestamp, with its UTC offset in seconds if the text has one.
 type Instant = (Moment, Option<i32>);
 
-/// Patterns of dates whose order of day and month is open: day first and month first, for each separator.
+/// Patterns of dates whose order of day and month is ambiguous: day first and month first, for each separator.
 pub(super) const DATE_ORDERS: [[&str; 2]; 2] = [["D/M/YYYY", "M/D/YYYY"], ["D-M-YYYY", "M-D-YYYY"]];
 
 /// The row of [`DATE_ORDERS`] that reads a text, and what each of its two patterns reads.

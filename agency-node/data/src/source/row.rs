@@ -1,7 +1,7 @@
-//! One row of a table: cells of the chosen columns, whatever format they come from.
+//! A format-independent row of the selected columns.
 //!
-//! The same value reads the same from every format: a number can be asked for as text, which is how
-//! categories, labels and persons compare it, and a text as a number.
+//! A value reads the same from every format. A number can be read as text, which is how categories, labels and person
+//! identifiers are compared, and a text can be read as a number.
 
 use std::io::Write;
 
@@ -10,9 +10,9 @@ use tributary_value::{matching, number};
 /// The value of a cell.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Cell<'a> {
-    /// There is none: null, or an empty text.
+    /// Null, or an empty text.
     Missing,
-    /// Text without white space around it, never empty. UTF-8 unless the file is not.
+    /// Trimmed, non-empty text. It is UTF-8 unless the file is not.
     Text(&'a [u8]),
     /// A whole number.
     Integer(i64),
@@ -23,29 +23,29 @@ pub enum Cell<'a> {
 /// A cell read as a number.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Number {
-    /// There is none.
+    /// The cell is missing.
     Missing,
-    /// There is something, and it is not a finite number.
+    /// The cell is present but is not a finite number.
     Bad,
     /// A finite number.
     Finite(f64),
 }
 
-/// Why a row as a whole cannot be used.
+/// The reason why a whole row is unusable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Defect {
-    /// Another number of cells than the header.
+    /// The row has a different number of cells from the header.
     Ragged {
-        /// Cells of the header.
+        /// Number of cells in the header.
         expected: u64,
-        /// Cells of this row.
+        /// Number of cells in this row.
         found: u64,
     },
-    /// It cannot be read; what it should have been, or of a file of its own what is wrong with it.
+    /// The row cannot be parsed. The message states the expected form, or the problem with a record's own file.
     Malformed(&'static str),
 }
 
-/// A row. The buffer is used again for the next one.
+/// A row. Its buffers are reused for the next row.
 #[derive(Debug, Clone, Default)]
 pub struct Row {
     line: u64,
@@ -57,26 +57,26 @@ pub struct Row {
 #[derive(Debug, Clone, Copy)]
 enum Stored {
     Missing,
-    /// Where it begins and ends in `bytes`, and where without white space.
+    /// A text, as its untrimmed and trimmed ranges in `bytes`.
     Text {
         whole: (usize, usize),
         trimmed: (usize, usize),
-        /// The number that it is in its column, or that it is none, where the text alone does not say.
+        /// The numeric value under the column's format, if parsing the text alone would not give it.
         meaning: Option<Number>,
     },
     Integer(i64),
     Real(f64),
-    /// A number that was kept in 32 bits.
+    /// A number that was stored as a 32-bit float.
     Single(f64),
-    /// What comes from a date that cannot be read; as a number it is NaN.
+    /// A value derived from an invalid date. It reads as NaN.
     NoDate,
     /// A JSON array, at this range of `bytes`. As a cell it is missing; only [`Row::list`] returns it.
     List(usize, usize),
 }
 
 impl Row {
-    /// Empties the row, for `width` cells that stand at `line` (1-based; of formats without lines
-    /// the number of the row).
+    /// Resets the row to `width` missing cells. `line` is the 1-based line number, or the row number in formats without
+    /// lines.
     pub fn start(&mut self, line: u64, width: usize) {
         self.line = line;
         self.defect = None;
@@ -85,14 +85,14 @@ impl Row {
         self.cells.resize(width, Stored::Missing);
     }
 
-    /// Adds a missing cell behind the others, and says where it is.
+    /// Appends a missing cell and returns its position.
     #[inline]
     pub(crate) fn push(&mut self) -> usize {
         self.cells.push(Stored::Missing);
         self.cells.len() - 1
     }
 
-    /// Keeps the first cells alone.
+    /// Keeps only the first `width` cells.
     pub(crate) fn truncate(&mut self, width: usize) {
         self.cells.truncate(width);
         if width == 0 {
@@ -100,7 +100,7 @@ impl Row {
         }
     }
 
-    /// Sets a text; white space around it does not count, and one of nothing else is missing.
+    /// Sets a text cell. Surrounding white space is ignored, and a blank text is missing.
     pub fn set_text(&mut self, at: usize, text: &[u8]) {
         let (start, trimmed) = (self.bytes.len(), text.trim_ascii());
         if trimmed.is_empty() {
@@ -112,7 +112,7 @@ impl Row {
         self.set(at, Stored::Text { whole, trimmed, meaning: None });
     }
 
-    /// Sets a cell to one of another row, white space included.
+    /// Copies a cell from another row, including its white space.
     pub fn copy(&mut self, at: usize, from: &Self, place: usize) {
         match from.cell(place) {
             Cell::Text(_) => {
@@ -142,7 +142,7 @@ impl Row {
         }
     }
 
-    /// A text with the white space around it; empty if the cell is none.
+    /// Returns a cell's untrimmed text, which is empty if the cell is not a text.
     pub fn whole_text(&self, at: usize) -> &[u8] {
         match self.cells.get(at) {
             Some(Stored::Text { whole: (start, end), .. }) => {
@@ -152,17 +152,17 @@ impl Row {
         }
     }
 
-    /// Says which number a text is in its column, or that it is none; the text stays, for whoever compares it.
+    /// Overrides the numeric value of a text cell. The text is kept for comparisons.
     pub fn set_meaning(&mut self, at: usize, number: Number) {
         match self.cells.get_mut(at) {
             Some(Stored::Text { meaning, .. }) => *meaning = Some(number),
-            // Without its number nothing is left of any other cell.
+            // A non-text cell has only its numeric value, so it becomes missing.
             Some(cell) if number == Number::Missing => *cell = Stored::Missing,
             _ => {}
         }
     }
 
-    /// Which number a text is in its column, if that was said.
+    /// Returns the overridden numeric value of a text cell, if one is set.
     pub fn meaning(&self, at: usize) -> Option<Number> {
         match self.cells.get(at) {
             Some(Stored::Text { meaning, .. }) => *meaning,
@@ -185,12 +185,12 @@ impl Row {
         self.set(at, Stored::Real(value));
     }
 
-    /// Sets a number that was kept in 32 bits.
+    /// Sets a number that was stored as a 32-bit float.
     pub fn set_single(&mut self, at: usize, value: f64) {
         self.set(at, Stored::Single(value));
     }
 
-    /// Marks a cell that comes from a date that cannot be read: it counts as NaN, and a report can say why.
+    /// Marks a cell as derived from an invalid date. It reads as NaN, and reports can give the reason.
     pub fn set_no_date(&mut self, at: usize) {
         self.set(at, Stored::NoDate);
     }
@@ -200,7 +200,7 @@ impl Row {
         matches!(self.cells.get(at), Some(Stored::NoDate))
     }
 
-    /// Remembers of a number that is that of another row's cell how precisely it was kept.
+    /// Marks a number as 32-bit if it equals the 32-bit source cell from which it was derived.
     pub fn keep_precision(&mut self, at: usize, from: &Self, place: usize) {
         if let (Some(Stored::Real(value)), Some(Stored::Single(kept))) =
             (self.cells.get(at), from.cells.get(place))
@@ -210,9 +210,9 @@ impl Row {
         }
     }
 
-    /// Whether a cell can tell somebody apart from everybody else.
+    /// Returns whether a cell is usable as a person identifier.
     pub fn identifies(&self, at: usize) -> bool {
-        /// Up to here 32 bits hold every whole number.
+        /// An f32 represents every integer up to this value exactly.
         const EXACT: f64 = 16_777_216.0;
         match self.cells.get(at) {
             Some(Stored::Single(value)) => value.abs() < EXACT,
@@ -220,7 +220,7 @@ impl Row {
         }
     }
 
-    /// Sets a cell as another row has it.
+    /// Sets a cell to the given value.
     pub fn set_cell(&mut self, at: usize, cell: Cell<'_>) {
         match cell {
             Cell::Missing => self.set(at, Stored::Missing),
@@ -236,17 +236,17 @@ impl Row {
         }
     }
 
-    /// Says that the row as a whole cannot be used.
+    /// Marks the whole row as unusable.
     pub fn set_defect(&mut self, defect: Defect) {
         self.defect = Some(defect);
     }
 
-    /// Why it cannot be used, if so.
+    /// Returns the row's defect, if any.
     pub fn defect(&self) -> Option<Defect> {
         self.defect
     }
 
-    /// Where it stands: line of the file, or number of the row, 1-based.
+    /// Returns the 1-based line number, or the row number in formats without lines.
     pub fn line(&self) -> u64 {
         self.line
     }
@@ -261,7 +261,7 @@ impl Row {
         self.cells.is_empty()
     }
 
-    /// A cell; missing if there is none.
+    /// Returns a cell. An out-of-range position reads as missing.
     pub fn cell(&self, at: usize) -> Cell<'_> {
         match self.cells.get(at) {
             None | Some(Stored::Missing | Stored::List(..)) => Cell::Missing,
@@ -279,7 +279,7 @@ impl Row {
         self.bytes.is_ascii() || (0..self.len()).all(|at| self.is_text_at(at))
     }
 
-    /// Whether a cell is UTF-8, or no text.
+    /// Returns whether a cell is valid UTF-8. Non-text cells are.
     pub(crate) fn is_text_at(&self, at: usize) -> bool {
         std::str::from_utf8(self.whole_text(at)).is_ok()
     }
@@ -310,7 +310,7 @@ impl<'a> Cell<'a> {
             Self::Text(text) => match number::amount(text) {
                 Some(value) => Number::Finite(value),
                 None if matching::is_missing(text) => Number::Missing,
-                // Letters alone may be codes: `f` is female as often as false.
+                // A single letter may be a code: `f` means female as often as false.
                 None if text.len() == 1 => Number::Bad,
                 None => match matching::truth(text) {
                     Some(truth) => Number::Finite(f64::from(u8::from(truth))),
@@ -323,15 +323,14 @@ impl<'a> Cell<'a> {
         }
     }
 
-    /// Whether an expression of a mapping could not be computed, so that the cell is not a number.
+    /// Returns whether the cell is a non-finite number, such as the result of an invalid mapping expression.
     pub fn is_bad(self) -> bool {
         matches!(self, Self::Real(value) if !value.is_finite())
     }
 
-    /// Whether the cell can tell somebody apart from everybody else: a number that floating point
-    /// may have rounded, or NaN, cannot.
+    /// Returns whether the cell is usable as a person identifier. NaN and floats that may have been rounded are not.
     fn identifies(self) -> bool {
-        /// Up to here floating point holds every whole number.
+        /// An f64 represents every integer up to this value exactly.
         const EXACT: f64 = 9_007_199_254_740_992.0;
         match self {
             Self::Missing => false,

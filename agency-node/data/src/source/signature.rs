@@ -17,9 +17,9 @@ const SAS: &[u8] = b"\0\0\0\0\0\0\0\0\0\0\0\0\xc2\xea\x81";
 /// The command that refusals name. `simulate` replaces it with its own.
 pub const CONVERT_COMMAND: &str = "agency-node dataset convert";
 
-/// What to say of a Parquet file that is read as text.
+/// The message for a Parquet file that is read as text.
 pub const PARQUET: &str =
-    "a Parquet file: its name should end in .parquet, or say --format parquet";
+    "a Parquet file: its name should end in .parquet, or use --format parquet";
 
 /// Formats that are not read, by their first bytes, with the remedy.
 const UNSUPPORTED: [(&[u8], &str); 19] = [
@@ -31,8 +31,8 @@ const UNSUPPORTED: [(&[u8], &str); 19] = [
     ),
     (b"PAR1", PARQUET),
     (b"ARROW1", "a Feather file: write the table as Parquet or CSV"),
-    (b"\x80\x04\x95", "a pickle of Python: write the table as Parquet or CSV"),
-    (b"\x80\x05\x95", "a pickle of Python: write the table as Parquet or CSV"),
+    (b"\x80\x04\x95", "a Python pickle: write the table as Parquet or CSV"),
+    (b"\x80\x05\x95", "a Python pickle: write the table as Parquet or CSV"),
     (b"X\n\0\0\0", R_DATA),
     (b"RDX2\n", R_DATA),
     (b"RDX3\n", R_DATA),
@@ -44,19 +44,19 @@ const UNSUPPORTED: [(&[u8], &str); 19] = [
         b"\0\0\0\0\0\0\0\0\0\0\0\0\xc2\xea\x81\x63",
         "a SAS format catalog (.sas7bcat), which holds value labels and no table: name the .sas7bdat file",
     ),
-    (b"\xfd7zXZ\0", "compressed with xz, or a file of R: unpack it, or write the table as CSV"),
+    (b"\xfd7zXZ\0", "compressed with xz, or an R file: unpack it, or write the table as CSV"),
     (b"\x28\xb5\x2f\xfd", "compressed with Zstandard: unpack it"),
     (b"\x04\x22\x4d\x18", "compressed with LZ4: unpack it"),
     (b"7z\xbc\xaf\x27\x1c", "a 7-Zip archive: unpack it"),
-    (b"SQLite format 3", "a database of SQLite: write the table as Parquet or CSV"),
+    (b"SQLite format 3", "an SQLite database: write the table as Parquet or CSV"),
     (b"{\"", JSON),
     (b"[{", JSON),
 ];
 
-const R_DATA: &str = "a data file of R: write the table as Parquet or CSV";
+const R_DATA: &str = "an R data file: write the table as Parquet or CSV";
 
-/// What to say of JSON that is read as text. Commands without `--format` replace this and [`PARQUET`].
-pub const JSON: &str = "JSON: its name should end in .jsonl, or say --format jsonl";
+/// The message for JSON that is read as text. Commands without `--format` replace this and [`PARQUET`].
+pub const JSON: &str = "JSON: its name should end in .jsonl, or use --format jsonl";
 
 /// A file format of a statistics package. These are converted once and not read directly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,19 +100,19 @@ impl StatisticalFormat {
         }
     }
 
-    /// Its name in messages.
+    /// Returns the format's name for messages.
     pub fn description(self) -> &'static str {
         match self {
-            Self::SasDataSet => "a data set of SAS (.sas7bdat)",
-            Self::SasTransport => "a transport file of SAS (.xpt)",
-            Self::Stata => "a data set of Stata (.dta)",
-            Self::Spss => "a data file of SPSS (.sav)",
-            Self::SpssCompressed => "a compressed data file of SPSS (.zsav)",
-            Self::SpssPortable => "a portable file of SPSS (.por)",
+            Self::SasDataSet => "a SAS data set (.sas7bdat)",
+            Self::SasTransport => "a SAS transport file (.xpt)",
+            Self::Stata => "a Stata data set (.dta)",
+            Self::Spss => "an SPSS data file (.sav)",
+            Self::SpssCompressed => "a compressed SPSS data file (.zsav)",
+            Self::SpssPortable => "an SPSS portable file (.por)",
         }
     }
 
-    /// The refusal of such a file, with the command that converts it.
+    /// Returns the error message for such a file, with the command that converts it.
     pub(super) fn refusal(self, path: &Path, member: Option<&str>) -> String {
         let out = path.with_file_name(format!("{}.parquet", super::table_name(path)));
         let [path, out] = [path, &out].map(|path| shell_word(&path.to_string_lossy()));
@@ -126,7 +126,7 @@ impl StatisticalFormat {
     }
 }
 
-/// What a file with these first bytes is and what to do with it, if it is a known format other than delimited text.
+/// Returns a description and remedy if these first bytes belong to a known format other than delimited text.
 pub fn foreign_format(start: &[u8]) -> Option<&'static str> {
     // "BZh" alone could begin a header. The block size and the magic number of the first block follow it.
     if matches!(start, [b'B', b'Z', b'h', b'1'..=b'9', rest @ ..] if rest.starts_with(b"1AY&SY")) {
@@ -136,7 +136,7 @@ pub fn foreign_format(start: &[u8]) -> Option<&'static str> {
         return Some("a tar archive: unpack it");
     }
     if has_at(start, 8, b"ENCRYPTEDSAV") {
-        return Some("an encrypted file of SPSS: save it without a password");
+        return Some("an encrypted SPSS file: save it without a password");
     }
     let unsupported = UNSUPPORTED.iter().find(|(first, _)| start.starts_with(first));
     let statistical = StatisticalFormat::from_signature(start).map(StatisticalFormat::description);
@@ -157,7 +157,7 @@ fn has_at(bytes: &[u8], offset: usize, expected: &[u8]) -> bool {
     bytes.get(offset..).is_some_and(|rest| rest.starts_with(expected))
 }
 
-/// A text as one word of a POSIX shell command.
+/// Quotes a text as one word of a POSIX shell command.
 fn shell_word(text: &str) -> String {
     let is_plain = text.chars().all(|c| c.is_alphanumeric() || "-_./".contains(c));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }

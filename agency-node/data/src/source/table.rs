@@ -1,4 +1,4 @@
-//! What every format gives: rows of the columns that were asked for, and what was met on the way.
+//! The interface that all table formats implement: rows of the selected columns, and notes collected while reading.
 
 use std::collections::BTreeMap;
 
@@ -11,24 +11,23 @@ use crate::source::format::csv::{CsvForm, QuoteEvidence};
 
 /// A table that is read once, from the first row to the last.
 pub trait Table {
-    /// Chooses columns: cell i of every row is that of `columns[i]`. Called once, before
-    /// [`Table::next`]; the same column may be asked for twice, and none is possible, to count rows.
+    /// Selects columns, so that cell `i` of every row belongs to `columns[i]`. Called once, before [`Table::next`]. A
+    /// column may be selected twice, and an empty selection can be used to count rows.
     ///
     /// # Errors
     /// [`DataError::MissingColumn`] (or [`DataError::HeaderBelow`]), [`DataError::AmbiguousColumn`] or
-    /// [`DataError::ColumnType`]: whether there is one follows from the header or schema alone.
+    /// [`DataError::ColumnType`]. Whether an error occurs depends only on the header or schema.
     fn select(&mut self, columns: &[String]) -> Result<(), DataError>;
 
-    /// Reads the next row; `false` after the last one.
+    /// Reads the next row. Returns `false` after the last one.
     ///
     /// # Errors
-    /// [`DataError`] if the file itself cannot be read on. A bad row is no error: see
-    /// [`Row::defect`].
+    /// [`DataError`] if reading the file fails. A defective row is not an error: see [`Row::defect`].
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError>;
 
-    /// Reads the next rows column by column, for whoever is faster so; `false` if no more come in this way. All others
-    /// come from [`Table::next`], which is not called before. Of a table's [`Notes`] only the rows that were
-    /// filtered or blank tell of batches.
+    /// Reads the next rows as a column batch, which is an optional fast path. Returns `false` when there are no more
+    /// batches. Any remaining rows then come from [`Table::next`], which must not be called earlier. Of the table's
+    /// [`Notes`], only the counts of filtered and blank rows cover batches.
     ///
     /// # Errors
     /// As [`Table::next`].
@@ -36,18 +35,18 @@ pub trait Table {
         Ok(false)
     }
 
-    /// The table whose rows this one changes on their way: that one says what this one does not say itself.
+    /// Returns the table that this adapter wraps. The default metadata methods delegate to it.
     fn below(&self) -> Option<&dyn Table> {
         None
     }
 
-    /// Every column's name, in order; `None` where rows may have any (JSON lines).
+    /// Returns all column names in order, or `None` if the format has no fixed columns (JSON lines).
     fn names(&self) -> Option<Vec<String>> {
         self.below()?.names()
     }
 
-    /// Reads the next row of a table that names no columns and calls `found` with each text in it and the column that
-    /// it is in: whether all of the row could be read; `None` after the last one, and of tables that have names.
+    /// Reads the next row of a table without fixed columns, and calls `found` with each column name and text. Returns
+    /// whether the whole row was readable, or `None` after the last row and for tables with fixed columns.
     ///
     /// # Errors
     /// As [`Table::next`].
@@ -58,40 +57,39 @@ pub trait Table {
         Ok(None)
     }
 
-    /// Whether a text is one because its writer said so, and not because every cell of the file is: then `1E2` and `007`
-    /// are no numbers.
+    /// Returns whether the format distinguishes texts from numbers. If so, the texts `1E2` and `007` are not numbers.
     fn has_typed_texts(&self) -> bool {
         self.below().is_some_and(Table::has_typed_texts)
     }
 
-    /// Which clock moments are told by that say how far theirs is from UTC.
+    /// Returns the time zone to which timestamps with a UTC offset are converted.
     fn zone(&self) -> Zone {
         self.below().map(Table::zone).unwrap_or_default()
     }
 
-    /// What was met on the way, for the owner's report.
+    /// Returns the observations made while reading, for the local data report.
     fn notes(&self) -> Notes {
         self.below().map(Table::notes).unwrap_or_default()
     }
 }
 
-/// What a table met while it was read; for the owner of the records alone.
+/// Observations made while a table is read, for the data's owner only.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Notes {
-    /// What a CSV file looked like, as far as it was read.
+    /// The dialect of a CSV file, as detected so far.
     pub form: Option<CsvForm>,
-    /// What else was detected about the file's structure.
+    /// Other detected properties of the file's structure.
     pub structure: Structure,
-    /// Rows of a CSV file whose texts cannot be told from other rows by the rule of its form, and the line of the first.
+    /// The count and first line of CSV rows whose multi-line cells the dialect's rule cannot distinguish from other
+    /// rows.
     pub lost_texts: Option<(u64, u64)>,
-    /// Rows of a CSV file that have missing cells alone and stand between others, and the line of the first. They do not
-    /// count.
+    /// The count and first line of all-empty CSV rows between other rows. They are skipped.
     pub blank: Option<(u64, u64)>,
-    /// Chosen columns whose type says that they are moments by UTC.
+    /// The selected columns that are typed as UTC timestamps.
     pub instants: Vec<String>,
-    /// What chosen columns are whose type says so.
+    /// The types of the selected columns, if the format has a schema.
     pub types: BTreeMap<String, ColumnType>,
-    /// Rows that a filter of the mapping did not let through.
+    /// Number of rows that the mapping's filter dropped.
     pub filtered: u64,
     /// Cells whose code is in no code table, per mapped column.
     pub unmapped: Vec<Unmapped>,
@@ -118,8 +116,8 @@ pub struct Structure {
 pub struct Unmapped {
     /// The column, as the job calls it.
     pub column: String,
-    /// Cells.
+    /// Number of cells with an unlisted code.
     pub cells: u64,
-    /// The codes themselves with how often they occur, as far as they were kept.
+    /// The recorded codes and their frequencies.
     pub codes: Vec<(String, u64)>,
 }

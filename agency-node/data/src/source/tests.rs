@@ -1,4 +1,4 @@
-//! The same table in every format is the same dataset, and what is wrong with a row or file is said.
+//! Tests that a table gives the same dataset in every format, and that defects of rows and files are reported.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ fn json(records: &[Record]) -> Vec<u8> {
     let mut text = String::from("\u{feff}");
     for (i, (who, age, site, dose, ill)) in records.iter().enumerate() {
         let mut object = serde_json::json!({ "who": who, "ill": ill, "note": [1, { "ill": 9 }] });
-        // A cell that is not there is left out in some rows and null in others.
+        // A missing cell is omitted in some rows and null in others.
         if age.is_some() || i % 2 == 0 {
             object["age"] = serde_json::json!(age);
         }
@@ -67,7 +67,7 @@ fn json(records: &[Record]) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// Several row groups, null cells and a column that nobody asks for.
+/// Writes several row groups, with null cells and an unselected column.
 pub(crate) fn parquet(path: &Path, records: &[Record]) {
     let schema = "message t { required int64 who; optional double age; optional binary site (UTF8); \
                   optional group extra { optional int32 note; } optional double dose; \
@@ -233,7 +233,7 @@ fn a_bad_line_of_json_costs_itself_and_its_number_is_said() {
     let error = Dataset::read_table(&mut table, &spec(), &Assets::none()).unwrap_err();
     assert!(error.to_string().contains("line 2"), "{error}");
     assert!(!error.to_string().contains('['), "{error}");
-    // Which keys there are depends on records: a column that nobody has refuses nothing.
+    // The set of keys depends on the records, so a column that no row has must not cause an error.
     let (none, skipped) = read("{\"x\":1}\n");
     assert_eq!((none.len(), skipped.unknown_labels), (0, 1));
 }
@@ -247,7 +247,7 @@ fn who_has_no_name_is_nobody() {
     let mut table = JsonLines::new(text.as_bytes());
     let (data, skipped) =
         Dataset::read_table_tolerant(&mut table, &spec(), &Assets::none()).unwrap();
-    // A number that a program has rounded is somebody all the same: it rounds all of them.
+    // A rounded number still identifies a person, because the exporting program rounds all identifiers.
     assert_eq!((data.len(), data.persons().unwrap().len(), skipped.missing_person_ids), (4, 4, 2));
 }
 
@@ -264,7 +264,7 @@ fn columns_of_parquet_are_found_by_path_and_named_where_they_are_missing() {
     select(&["extra.note", "age", "age"]).unwrap();
     select(&["Age"]).unwrap();
     let error = select(&["agee"]).unwrap_err().to_string();
-    assert!(error.contains("no column \"agee\"; is \"age\" meant?"), "{error}");
+    assert!(error.contains("no column \"agee\"; did you mean \"age\"?"), "{error}");
     assert_eq!(open(&path, reading).unwrap().names().unwrap()[3], "extra.note");
     assert_eq!(crate::check_structure(&path).unwrap(), 1);
 }

@@ -16,7 +16,7 @@ pub(super) fn open(path: &Path, reading: &Reading) -> Result<Box<dyn Table>, Dat
         return Ok(Box::new(WorkbookTable::open(path, reading)?));
     }
     let Unpacked { start, bytes, member } = unpacked(path, &reading.part)?;
-    // CSV is the default for any name, so there the name of the member knows better than that of the archive.
+    // CSV is the default for any name, so in that case the member's name is a better indicator than the archive's.
     let format = match member {
         Some(member) if reading.format == Format::Csv => Format::of(Path::new(&member)),
         _ => reading.format,
@@ -24,7 +24,7 @@ pub(super) fn open(path: &Path, reading: &Reading) -> Result<Box<dyn Table>, Dat
     let refusal = |problem: &str| Err(DataError::Unsupported(problem.to_owned()));
     let is_packed = container != Container::Plain;
     let has_header = !matches!(format, Format::Jsonl | Format::Fixed);
-    // No record may make a registered table unreadable, so there only a header can show another format.
+    // No record may make a registered table unreadable, so only its header is checked for another format.
     let signature = match (reading.is_registered, has_header) {
         (false, _) => &start[..],
         (true, true) => first_line(&start),
@@ -46,8 +46,8 @@ pub(super) fn open(path: &Path, reading: &Reading) -> Result<Box<dyn Table>, Dat
         (_, Some(foreign)) => Err(DataError::Malformed(foreign.to_owned())),
         (Format::Xlsx, _) if start.is_empty() => Err(DataError::Empty),
         (Format::Xlsx, _) => refusal(
-            "it is not an Excel workbook, whatever its name says. If it is delimited text, rename it to .csv; if it is HTML \
-             or XML, open it in Excel and save it as .xlsx",
+            "it is not an Excel workbook, despite its name. If it is delimited text, rename it to .csv; if it is \
+             HTML or XML, open it in Excel and save it as .xlsx",
         ),
         (Format::Jsonl, _) => Ok(Box::new(
             JsonLines::written(bytes, reading.encoding).fixed_encoding(reading.stored_encoding),

@@ -1,7 +1,7 @@
-//! Which clock times are told by.
+//! A dataset's time zone.
 //!
-//! A moment that says how far its clock is from UTC, or a column of instants, is the same moment in every format; what
-//! hour and day it was depends on where. One setting says so for a whole dataset, and UTC counts without it.
+//! A timestamp with a UTC offset denotes the same instant in every format, but its hour and day depend on the time
+//! zone. One setting chooses the zone for the whole dataset, and the default is UTC.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tz::TimeZone;
 
 use super::{Cell, Number};
 
-/// A time zone; UTC unless somebody says otherwise.
+/// A time zone. The default is UTC.
 #[derive(Debug, Clone, Default)]
 pub struct Zone(Option<Arc<TimeZone>>);
 
@@ -28,7 +28,7 @@ impl Zone {
         }
         let zone = match Moment::parse_instant(&format!("2000-01-01T00:00{name}")) {
             Some((_, Some(offset))) => TimeZone::fixed(offset).ok(),
-            // A name of the database; a POSIX rule has digits, and is not a name.
+            // Accept only names from the time zone database. POSIX rules contain digits and are rejected.
             _ if name.bytes().all(|b| b.is_ascii_alphabetic() || b"/_+-".contains(&b)) => {
                 TimeZone::from_posix_tz(name).ok()
             }
@@ -36,23 +36,24 @@ impl Zone {
         };
         zone.map(|zone| Self(Some(Arc::new(zone)))).ok_or_else(|| {
             format!(
-                "there is no time zone {name:?}: a name like \"America/New_York\" (the system's package tzdata has them) \
-                 or an offset like \"-05:00\" is meant"
+                "there is no time zone {name:?}: use a name like \"America/New_York\" (from the system's tzdata \
+                 package) or an offset like \"-05:00\""
             )
         })
     }
 
-    /// What the clock on the wall shows at an instant, both in seconds since 1970-01-01T00:00:00.
+    /// Converts an instant to local time, both in seconds since 1970-01-01T00:00:00.
     pub(crate) fn wall(&self, instant: i64) -> i64 {
         let local = self.0.as_ref().and_then(|zone| zone.find_local_time_type(instant).ok());
         instant.saturating_add(local.map_or(0, |local| i64::from(local.ut_offset())))
     }
 
-    /// From which instant on the clock is how many seconds ahead of UTC, within these instants; nothing for UTC.
+    /// Returns the zone's transitions within a range, as (first instant, UTC offset in seconds). The list is empty for
+    /// UTC.
     pub(crate) fn offsets(&self, instants: Range<i64>) -> Vec<(i64, i64)> {
         let Some(zone) = &self.0 else { return Vec::new() };
         let offset = |instant: i64| self.wall(instant) - instant;
-        // Behind the listed changes a yearly rule goes on, whose changes are more than a day apart.
+        // After the listed transitions a yearly rule applies, whose transitions are more than a day apart.
         let listed = TimeZone::as_ref(zone)
             .transitions()
             .iter()
@@ -70,33 +71,32 @@ impl Zone {
         offsets
     }
 
-    /// Seconds that the clock is from UTC at most.
+    /// Returns an upper bound on the magnitude of the UTC offset, in seconds.
     pub(crate) fn farthest(&self) -> i64 {
-        // No named zone ever was a day away.
+        // No named zone has ever had an offset of a whole day.
         self.0.as_ref().map_or(0, |_| self.wall(0).abs().max(DAY))
     }
 
-    /// A moment by this zone's clock, of one by a clock that is so many seconds ahead of UTC, if that is known.
+    /// Converts a timestamp with a UTC offset (in seconds) to this zone. Without an offset or a time, it is unchanged.
     pub(crate) fn told(&self, moment: Moment, offset: Option<i32>) -> Moment {
         let (Some(seconds), Some(offset)) = (moment.seconds, offset) else { return moment };
         let instant = moment.days * DAY + i64::from(seconds) - i64::from(offset);
         Moment::of_seconds(self.wall(instant))
     }
 
-    /// The day or moment that a text of a column of days is. One that says how far its clock is from UTC is told by this
-    /// zone's.
+    /// Parses a cell of a date column, and converts it to this zone if it has a UTC offset.
     pub(crate) fn moment(&self, text: &[u8]) -> Option<Moment> {
         let (moment, offset) = Moment::parse_dated(std::str::from_utf8(text).ok()?)?;
         Some(self.told(moment, offset))
     }
 
-    /// The same, or a time of the day alone, on the first day there is.
+    /// Parses a date, a timestamp, or a bare time of day, which is placed on 1970-01-01.
     pub(crate) fn moment_or_time(&self, text: &[u8]) -> Option<Moment> {
         let time = || time_of_day(std::str::from_utf8(text).ok()?);
         self.moment(text).or_else(|| time().map(Moment::of_seconds))
     }
 
-    /// A cell as a day or moment, in seconds since 1970-01-01T00:00:00 by this zone's clock.
+    /// Reads a cell as a date or timestamp, in local seconds since 1970-01-01T00:00:00.
     pub fn day(&self, cell: Cell<'_>) -> Number {
         let mut scratch = Vec::new();
         let text = cell.text(&mut scratch);
@@ -109,9 +109,9 @@ impl Zone {
         }
     }
 
-    /// A text that says how far its clock is from UTC, as this zone's clock shows it; `None` for any other text.
+    /// Rewrites a timestamp with a UTC offset in this zone's local time. Returns `None` for any other text.
     pub(crate) fn localised(&self, text: &[u8]) -> Option<String> {
-        // Nearly all cells are told apart by their length and last bytes.
+        // Fast path: the length and last bytes rule out nearly all cells.
         let is_named =
             || matches!(text.last(), Some(b'Z' | b'z' | b'C' | b'c' | b'T' | b't' | b']' | b')'));
         let is_sign = |byte: &u8| matches!(byte, b'+' | b'-');
@@ -124,7 +124,8 @@ impl Zone {
     }
 }
 
-/// The first of these numbers from which on something holds, by bisection; else their end.
+/// Returns the first number in the range that satisfies a monotonic predicate, by bisection, or else the end of the
+/// range.
 pub(crate) fn first_where(numbers: Range<i64>, holds: impl Fn(i64) -> bool) -> i64 {
     let Range { mut start, mut end } = numbers;
     while start < end {

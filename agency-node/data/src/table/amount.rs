@@ -1,4 +1,4 @@
-//! Labels that are numbers or counts, as cells have them.
+//! Reads numeric and count labels.
 
 use tributary_job::LabelRange;
 use tributary_job::spec::LabelSpec;
@@ -6,33 +6,33 @@ use tributary_job::spec::LabelSpec;
 use crate::source::{Number, Row};
 use crate::table::bad_rows::RowProblem;
 
-/// How such a label is read, and its exposure.
+/// The reader for a numeric or count label and its exposure.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Amount {
     range: LabelRange,
-    /// Where the exposure stands.
+    /// The position of the exposure column.
     exposure: Option<usize>,
 }
 
-/// What a row has of it, within the label's public bounds.
+/// A row's label and exposure, scaled by their public bounds.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Scaled {
     pub own: f32,
     pub exposure: Option<f32>,
-    /// Whether the label counts as a bound that it is beyond.
+    /// Whether the label was clamped to a bound.
     pub is_clamped: bool,
 }
 
 impl Amount {
-    /// Of a label, whose exposure stands at `exposure`; `None` where it is no number.
+    /// Creates the reader, given the exposure column's position. Returns `None` unless the label is a number or count.
     pub(crate) fn of(label: &LabelSpec, exposure: Option<usize>) -> Option<Self> {
         Some(Self { range: LabelRange::of(label)?, exposure })
     }
 
-    /// Reads a row whose label stands at `at`.
+    /// Reads the label at position `at`, and its exposure.
     ///
     /// # Errors
-    /// What it lacks.
+    /// If the label or the exposure is missing or invalid.
     pub(crate) fn read(&self, row: &Row, at: usize) -> Result<Scaled, RowProblem> {
         let Number::Finite(value) = row.number(at) else { return Err(RowProblem::UnknownLabel) };
         let own = self.range.scaled(value).ok_or(RowProblem::UnknownLabel)?;

@@ -1,10 +1,10 @@
-//! What happens to a row that a job cannot use: an error for the operator, who wants to know what is wrong, and for a
-//! node that answers to somebody else the loss of that row alone.
+//! Handling of unusable rows: an error in strict mode, for the local operator, and a skipped row in tolerant mode, for
+//! a node that runs a job.
 //!
-//! A node tells the aggregator whether it takes a job. If one bad cell could turn the answer, an offer with a chosen
-//! specification would be an exact, unpaid query about that cell. So only the header and the file may be refused there;
-//! what is wrong with a row costs that row (or that cell) and nothing else, which is a function of the row alone and so
-//! keeps the sensitivity of one record.
+//! A node reports to the aggregator whether it accepts a job. If one invalid cell could change that answer, an offer
+//! with a crafted specification would be an exact query about that cell at no privacy cost. Tolerant mode therefore
+//! rejects only the header or the file. An invalid row or cell affects only itself, which depends on that row alone and
+//! so preserves the sensitivity of one record.
 
 use std::fmt;
 
@@ -14,17 +14,18 @@ use crate::error::{ConversationError, DataError};
 use crate::source::{Defect, Row};
 use crate::table::classes::expected;
 
-/// How rows are met that cannot be used.
+/// The treatment of unusable rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reading {
-    /// The first is an error.
+    /// The first unusable row is an error.
     Strict,
-    /// Each is left out.
+    /// Unusable rows are skipped.
     Tolerant,
 }
 
 impl Reading {
-    /// What is said at the end of a table of which so many rows were kept.
+    /// Returns the final result for a table of which `kept` rows were kept. Strict mode rejects an empty or oversized
+    /// table.
     pub(crate) fn end(
         self,
         kept: usize,
@@ -39,27 +40,27 @@ impl Reading {
     }
 }
 
-/// Why a row cannot be used.
+/// The reason why a row is unusable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RowProblem {
-    /// It is not what its format says.
+    /// The row is not valid in its file format.
     Defect(Defect),
     /// A cell that the job uses is not UTF-8.
     NotUtf8,
     /// The label is not one of the values.
     UnknownLabel,
-    /// It does not say whose it is.
+    /// The person identifier is missing.
     MissingPersonId,
-    /// It does not say how long it was followed; whether that is made of a date that cannot be read.
+    /// The follow-up time is missing or invalid. The flag is set if it derives from an invalid date.
     NoDuration { is_no_date: bool },
-    /// It does not say how long, or how much, was counted.
+    /// The exposure is missing or invalid.
     NoExposure,
-    /// Its messages are no usable conversation.
+    /// The messages are not a usable conversation.
     Conversation(ConversationError),
 }
 
 impl RowProblem {
-    /// What keeps the row's cells from being read, if something does.
+    /// Returns the problem that makes the whole row unreadable, if any.
     pub(crate) fn of(row: &Row) -> Option<Self> {
         let defect = row.defect().map(Self::Defect);
         defect.or_else(|| (!row.is_text()).then_some(Self::NotUtf8))
@@ -70,7 +71,7 @@ impl RowProblem {
         matches!(self, Self::Defect(_) | Self::NotUtf8)
     }
 
-    /// The same in words, with the row's place.
+    /// Converts the problem to an error that names the line.
     pub(crate) fn error(self, line: u64, spec: &DataSpec) -> DataError {
         let of = |column: &Option<String>| column.clone().unwrap_or_default();
         match self {
@@ -93,8 +94,8 @@ impl RowProblem {
     }
 }
 
-/// What a tolerant reading left out. It depends on the records: for the operator's log, it must
-/// never leave the agency.
+/// Counts of the data that tolerant reading skipped or altered. They depend on the records, so they are for the
+/// operator's log and must never leave the agency.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Skipped {
     /// Rows left out: the label is not one of the job's values.
@@ -103,7 +104,7 @@ pub struct Skipped {
     pub no_durations: u64,
     /// Rows left out: the exposure is missing or not above 0.
     pub no_exposures: u64,
-    /// Rows left out: another number of cells than the header.
+    /// Rows left out: a different number of cells from the header.
     pub ragged: u64,
     /// Rows left out: they cannot be read in their format (JSON lines).
     pub malformed: u64,
@@ -117,13 +118,13 @@ pub struct Skipped {
     pub cut_prompts: u64,
     /// Rows whose answer or conversation lost its end to fit the context.
     pub cut_answers: u64,
-    /// Rows left out: their messages are no usable conversation.
+    /// Rows left out: their messages are not a usable conversation.
     pub malformed_conversations: u64,
-    /// What is wrong with the first of those.
+    /// The error of the first malformed conversation.
     pub conversation_error: Option<ConversationError>,
     /// Rows that hold a conversation, in a job that reads plain texts.
     pub unread_conversations: u64,
-    /// Rows (or windows of text) left out: beyond what is used of one person.
+    /// Rows (or text windows) left out: beyond the per-person limit.
     pub beyond_person: u64,
     /// Numeric cells taken as missing: not a finite number.
     pub bad_numbers: u64,
@@ -149,7 +150,7 @@ impl Skipped {
         } += 1;
     }
 
-    /// Rows that are not what their format says, or not text.
+    /// Returns the number of rows that are malformed or not UTF-8.
     pub(crate) fn unreadable(&self) -> u64 {
         self.ragged + self.malformed + self.not_utf8
     }
@@ -177,13 +178,13 @@ impl fmt::Display for Skipped {
             (self.cut_answers, "answers that were cut to fit the job's context"),
             (self.malformed_conversations, &malformed),
             (self.unread_conversations, "conversations in a job without data.text.messages"),
-            (self.beyond_person, "rows beyond what is used of one person"),
+            (self.beyond_person, "rows beyond the per-person limit"),
             (self.bad_numbers, "cells that are not numbers"),
         ];
         let there = counts.iter().filter(|(count, _)| *count > 0);
         let mut words: Vec<String> = there.map(|(count, what)| format!("{count} {what}")).collect();
         if self.beyond_cap {
-            words.push("all rows beyond the most that are read".to_owned());
+            words.push("all rows beyond the record limit".to_owned());
         }
         f.write_str(&words.join(", "))
     }

@@ -1,36 +1,37 @@
-//! A checked row: what a job's description makes of its cells.
+//! A row after validation and conversion according to the job's specification.
 
-/// A checked row.
+/// The typed values of a validated row.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Cells {
-    /// The class; of a binary label 1 is positive and 0 negative. 0 where the job has no label, or it is a number.
+    /// The class index; for a binary label, 1 is positive and 0 negative. It is 0 if there is no label or the label is
+    /// numeric.
     pub label: u32,
-    /// How long the record was followed; 0 where the job asks for no durations.
+    /// The follow-up time, or 0 if the job has no duration column.
     pub duration: f32,
-    /// Whose row it is, never empty; empty where the job knows no persons.
+    /// The person identifier. It is empty only if the job has no person column.
     pub person: Vec<u8>,
-    /// Whether it goes on with the text of the row before it.
+    /// Whether this window continues the text of the previous one.
     pub continues: bool,
-    /// Cells u in `[-1, 1]` that are still to be standardised; `None` is missing. A label that is a number is behind the
-    /// features, and then its exposure.
+    /// Scaled cells `u` in `[-1, 1]` that are not yet standardised; `None` is missing. A numeric label and its exposure
+    /// follow the features.
     pub numerics: Vec<Option<f32>>,
     /// Inputs that are scaled by public bounds alone, 0 where missing.
     pub plain: Vec<f32>,
     /// Index of the listed value per category feature; `None` is unlisted or missing.
     pub categories: Vec<Option<u32>>,
-    /// Numbers of the category features whose cell holds something that is not listed.
+    /// The indices of the category features whose value is unlisted.
     pub unlisted: Vec<u32>,
-    /// The number of the feature for each cell beyond the job's bounds; of the label the next one behind them.
+    /// The feature index of each clamped cell. The label has the index after the last feature.
     pub clamped: Vec<u32>,
-    /// Place of the row's group in each column that tells groups apart.
+    /// The row's group index for each sensitive attribute.
     pub groups: Vec<u8>,
 }
 
-/// Numeric cells of a row that are no finite numbers and count as missing.
+/// The numeric cells of a row that are not finite numbers and are treated as missing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct BadNumbers<'a> {
-    /// How many.
+    /// The number of such cells.
     pub count: u64,
-    /// The column of the first, and whether it is made of a date that cannot be read.
+    /// The column of the first, and whether it derives from an invalid date.
     pub first: Option<(&'a str, bool)>,
 }

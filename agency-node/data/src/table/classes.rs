@@ -1,4 +1,4 @@
-//! Which class a label's cell means.
+//! Maps label cells to class indices.
 
 use tributary_job::spec::{LabelSpec, LabelValues};
 
@@ -13,10 +13,10 @@ pub(crate) struct Classes {
 }
 
 impl Classes {
-    /// Of a label.
+    /// Builds the lookup from a label specification.
     pub(crate) fn of(label: &LabelSpec) -> Self {
         let (values, others): (Vec<(u32, &str)>, _) = match &label.values {
-            // The positive value wins if only white space tells the two apart.
+            // The positive value wins if the two differ only in white space.
             LabelValues::Binary { positive, negative } => {
                 let values = [(1, Some(positive)), (0, negative.as_ref())].into_iter();
                 let values = values.filter_map(|(class, value)| Some((class, value?.as_str())));
@@ -35,25 +35,26 @@ impl Classes {
 
     /// The class of a cell's text.
     pub(crate) fn find(&self, text: &[u8]) -> Option<u32> {
-        // A positive `1` means TRUE, too.
+        // A positive value of `1` also matches TRUE.
         let others = self.others.filter(|_| !text.is_empty() && !is_missing(text));
         self.listed.find(text).or(others)
     }
 }
 
-/// What a label's cell should have been.
+/// Describes the allowed label values, for an error message.
 pub(crate) fn expected(label: &LabelSpec) -> String {
     match &label.values {
         LabelValues::Binary { positive, negative: Some(negative) } => {
             format!("neither {positive:?} nor {negative:?}")
         }
         LabelValues::Binary { negative: None, .. } => {
-            "empty, or a word for no value such as `none`: if that is an answer, name it in the job, as in negative = \"none\""
+            "empty, or a missing-value marker such as `none`: if that is a valid label, name it in the job, as in \
+             negative = \"none\""
                 .into()
         }
         LabelValues::Classes(classes) => format!("none of the {} classes", classes.len()),
-        LabelValues::Number { .. } => "not a number, which every record's label has to be".into(),
-        LabelValues::Count { .. } => "not a count: a whole number from 0 is needed".into(),
+        LabelValues::Number { .. } => "not a number, but every label must be numeric".into(),
+        LabelValues::Count { .. } => "not a count: expected a non-negative integer".into(),
         LabelValues::NextToken => "no label".into(),
     }
 }

@@ -1,6 +1,6 @@
-//! The positions of a specification's columns in a row, and how its cells are read.
+//! Resolves a specification's columns to row positions, and converts their cells.
 //!
-//! Knows cells and the specification, no format; what a bad row means is the caller's business.
+//! This module is independent of the file format. The caller decides how to handle an invalid row.
 
 use tributary_job::spec::{DataSpec, FeatureSpec, Scale};
 
@@ -17,10 +17,10 @@ use tributary_value::matching::{ValueIndex, is_missing};
 /// A specification's columns in one table.
 pub(crate) struct Columns<'a> {
     spec: &'a DataSpec,
-    /// Nowhere in a job that learns numbers.
+    /// The label's position, or `None` if the job has no label column.
     label: Option<usize>,
     classes: Classes,
-    /// Where the label is a number and no class.
+    /// Set if the label is a number or count.
     amount: Option<Amount>,
     person: Option<usize>,
     duration: Option<usize>,
@@ -30,21 +30,21 @@ pub(crate) struct Columns<'a> {
     groups: GroupColumns<'a>,
 }
 
-/// Longest duration that is one, as long as an interval may end.
+/// Maximum valid duration, equal to the largest allowed end of an interval.
 const LONGEST: f64 = 1e30;
 
 /// A column of numbers.
 struct Numbers {
     name: String,
-    /// Its place in a row.
+    /// The column's position in a row.
     at: usize,
-    /// Number of its feature.
+    /// The index of its feature.
     feature: u32,
     scale: Scale,
 }
 
 impl<'a> Columns<'a> {
-    /// Chooses every column of the specification from a table.
+    /// Selects all columns of the specification from a table.
     ///
     /// # Errors
     /// [`DataError::Bounds`], or as [`Table::select`].
@@ -90,7 +90,7 @@ impl<'a> Columns<'a> {
     /// Reads a row. A numeric cell that is not a finite number is missing.
     ///
     /// # Errors
-    /// Why it cannot be used.
+    /// The reason why the row is unusable.
     pub(crate) fn fill(&self, row: &Row, out: &mut Cells) -> Result<BadNumbers<'_>, RowProblem> {
         if let Some(problem) = RowProblem::of(row) {
             return Err(problem);
@@ -109,7 +109,7 @@ impl<'a> Columns<'a> {
         if let Some(at) = self.duration {
             match row.number(at) {
                 Number::Finite(value) if (0.0..=LONGEST).contains(&value) => {
-                    // The sign says whether the event came: see `Dataset::label`. Minus zero has one, too.
+                    // Adding 0 turns -0 into 0, because the sign later encodes censoring: see `Dataset::label`.
                     out.duration = value as f32 + 0.0;
                 }
                 _ => return Err(RowProblem::NoDuration { is_no_date: row.is_no_date(at) }),
@@ -117,7 +117,7 @@ impl<'a> Columns<'a> {
         }
         out.person.clear();
         if let Some(at) = self.person {
-            // Two people with one name would be one unit that is bounded as one.
+            // Two people with the same identifier would be bounded as one privacy unit.
             if !row.identifies(at) {
                 return Err(RowProblem::MissingPersonId);
             }
@@ -159,14 +159,14 @@ impl<'a> Columns<'a> {
             out.categories.push(index);
         }
         if amount.is_some_and(|amount| amount.is_clamped) {
-            // Behind the features.
+            // The label's index follows those of the features.
             out.clamped.push(self.spec.features.len() as u32);
         }
         self.groups.fill(row, &mut out.groups);
         Ok(bad)
     }
 
-    /// What the operator would want to mend in a row that was read.
+    /// Returns the error that strict mode reports for a row, if any.
     pub(crate) fn error(
         &self,
         row: &Row,
@@ -182,7 +182,7 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// Those that tell groups of people apart.
+    /// Returns the columns of the sensitive attributes.
     pub(crate) fn groups(&self) -> &GroupColumns<'a> {
         &self.groups
     }

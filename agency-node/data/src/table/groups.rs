@@ -1,7 +1,6 @@
-//! Which group of people a row is in, by each column that tells groups apart.
+//! Assigns each row to a group for each sensitive attribute.
 //!
-//! Knows cells and the job's groups, no format. A cell that is none of them, or missing, is in "other": no row is refused
-//! for it.
+//! A missing or unlisted value belongs to the group "other" and never invalidates the row.
 
 use tributary_job::spec::GroupSpec;
 
@@ -9,22 +8,22 @@ use crate::source::names::want_once;
 use crate::source::{Number, Row};
 use tributary_value::matching::ValueIndex;
 
-/// The columns of groups in one table.
+/// The sensitive attribute columns of one table.
 pub(crate) struct GroupColumns<'a>(Vec<GroupColumn<'a>>);
 
-/// One of them.
+/// The column of one sensitive attribute.
 pub(crate) struct GroupColumn<'a> {
     pub(crate) spec: &'a GroupSpec,
-    /// Where its cells stand.
+    /// The column's position in a row.
     pub(crate) at: usize,
     listed: ValueIndex,
 }
 
 impl<'a> GroupColumns<'a> {
-    /// Those of a job, which are asked for behind the columns that are `wanted` already.
+    /// Resolves a job's sensitive attributes, appending their columns to `wanted`.
     pub(crate) fn of(groups: &'a [GroupSpec], wanted: &mut Vec<String>) -> Self {
         let column = |spec: &'a GroupSpec| {
-            // One that is a feature, too, is read once.
+            // A column that is also a feature is read only once.
             let at = want_once(wanted, &spec.column);
             let values = (0..).zip(spec.values.iter().map(String::as_str));
             GroupColumn { spec, at, listed: ValueIndex::new(values) }
@@ -32,7 +31,7 @@ impl<'a> GroupColumns<'a> {
         Self(groups.iter().map(column).collect())
     }
 
-    /// Replaces `out` with the place of the row's group in each column; the number of groups for "other".
+    /// Replaces `out` with the row's group index for each attribute. The index of "other" equals the number of groups.
     pub(crate) fn fill(&self, row: &Row, out: &mut Vec<u8>) {
         out.clear();
         let mut scratch = Vec::new();
@@ -84,7 +83,7 @@ mod tests {
         let found: Vec<&[u8]> = (0..6).map(|row| data.groups(row)).collect();
         assert_eq!(found, [[0, 0], [1, 1], [1, 2], [2, 3], [2, 3], [0, 2]]);
         assert!(!skipped.any(), "{skipped:?}");
-        // The strict reader does not mind them either.
+        // The strict reader also accepts these rows.
         assert_eq!(Dataset::read_csv(text.as_bytes(), &spec()).unwrap().len(), 6);
         let without = Dataset::read_csv(text.as_bytes(), &spec().without_groups()).unwrap();
         assert!(without.groups(5).is_empty());
@@ -93,6 +92,6 @@ mod tests {
     #[test]
     fn a_column_that_is_missing_refuses_the_table() {
         let error = Dataset::read_tolerant(&b"y,age,sexe\n1,2,1\n"[..], &spec()).unwrap_err();
-        assert_eq!(error.to_string(), "the header has no column \"sex\"; is \"sexe\" meant?");
+        assert_eq!(error.to_string(), "the header has no column \"sex\"; did you mean \"sexe\"?");
     }
 }

@@ -1,7 +1,7 @@
-//! A table checked against the job's data specification, row by row.
+//! Validates a table row by row against the job's data specification, and converts its cells to typed values.
 //!
-//! Turns cells into typed ones and knows nothing of formats, models, statistics or storage. Its errors name lines and
-//! columns but never repeat a cell: they are for the agency's own operator, and even there a log is no place for a record.
+//! This module is independent of file formats, models, statistics and storage. Its errors name lines and columns but
+//! never include a cell's value, because records must not appear even in the agency's own logs.
 
 pub(crate) mod amount;
 pub(crate) mod bad_rows;
@@ -26,12 +26,12 @@ pub(crate) fn open(path: &Path) -> Result<File, DataError> {
     File::open(path).map_err(|source| DataError::Io { path: path.to_owned(), source })
 }
 
-/// Reads a table and calls `row` for each usable row, until it has said `limit` times that it keeps the row. White space
-/// around cells is ignored, also around the values of the specification.
+/// Reads a table and calls `row` for each usable row, until the callback has accepted `limit` rows. White space around
+/// cells and around the specification's values is ignored.
 ///
-/// Beyond the limit nothing is read: the operator hears of it. There, adding one record in front pushes another one out:
-/// two neighbouring files differ in two records, which the noise does not cover. Registration refuses such a file, so a
-/// node meets only one that grew afterwards.
+/// Rows beyond the limit are not read, which is reported to the operator. At the limit, inserting one record displaces
+/// another, so neighbouring files differ in two records, which the noise does not cover. Registration rejects such a
+/// file, so a node encounters one only if it has grown since.
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,

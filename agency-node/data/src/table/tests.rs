@@ -1,4 +1,4 @@
-//! What the strict reader takes, what it refuses, and that no error repeats a cell.
+//! Tests of the tables that strict reading accepts and rejects, and that no error includes a cell's value.
 
 use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
 
@@ -56,7 +56,7 @@ fn every_bad_table_has_its_own_error() {
     assert!(matches!(error("\n\n"), DataError::Empty));
     assert!(matches!(error(head), DataError::Empty));
     let missing = error("Ages,work,gain,income\n1,Private,0,>50K\n");
-    assert!(missing.to_string().ends_with("no column \"age\"; is \"Ages\" meant?"), "{missing}");
+    assert!(missing.to_string().ends_with("no column \"age\"; did you mean \"Ages\"?"), "{missing}");
     let twice = error("age,age,work,gain,income\n1,1,Private,0,>50K\n");
     assert!(matches!(twice, DataError::AmbiguousColumn { .. }));
     let ragged = error(&format!("{head}1,Private,0,>50K\n1,Private,0\n"));

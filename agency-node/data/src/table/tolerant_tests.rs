@@ -1,4 +1,4 @@
-//! A node's reading: no cell decides whether it succeeds, and each bad row costs itself alone.
+//! Tests of tolerant reading: no cell causes a failure, and an invalid row affects only itself.
 
 use proptest::prelude::*;
 use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
@@ -100,7 +100,7 @@ fn a_duration_is_a_number_from_zero_and_the_label_says_whether_the_event_came() 
     let expected = Skipped { no_durations: 4, unknown_labels: 1, ..Skipped::default() };
     assert_eq!(skipped, expected);
     let error = Dataset::read_csv(&text[..], &spec).unwrap_err().to_string();
-    assert_eq!(error, "line 5: column \"t\" is not a duration: a number from 0 is needed");
+    assert_eq!(error, "line 5: column \"t\" is not a duration: expected a non-negative number");
     let neither = b"a,c,t,y\n1,r,2.5,1\n0,r,3,2\n";
     let error = Dataset::read_csv(&neither[..], &spec).unwrap_err().to_string();
     assert!(error.contains("line 3: column \"y\" is neither \"1\" nor \"0\""), "{error}");

@@ -1,4 +1,5 @@
-//! Archives, workbooks and fixed-width text: which table is read, and what damaged, oversized or misnamed files get.
+//! Archives, workbooks and fixed-width text: which table is read, and the errors for damaged, oversized or misnamed
+//! files.
 //!
 //! `python/tests/test_files.py` compares the cells with pandas and openpyxl.
 
@@ -166,9 +167,9 @@ fn files_that_cannot_be_read_are_named() {
         ("t.zip", zip(&[("t.xlsx", sheet("a|1"))]), "inside an archive: unpack it"),
         ("t.zip", zip(&[("t.csv.gz", gzip(b"a\n1\n"))]), "inside another archive"),
         ("t.tar.gz", gzip(&[&[b'a'; 257][..], b"ustar\0"].concat()), "tar archive"),
-        ("t.rds", gzip(b"X\n\0\0\0\x03"), "file of R"),
+        ("t.rds", gzip(b"X\n\0\0\0\x03"), "R data file"),
         ("t.parquet", sheet("a|1"), "should end in .xlsx"),
-        ("t.sav", b"\x1c\0\0\0\0\0\0\0ENCRYPTEDSAV".to_vec(), "encrypted file of SPSS"),
+        ("t.sav", b"\x1c\0\0\0\0\0\0\0ENCRYPTEDSAV".to_vec(), "encrypted SPSS file"),
         ("t.csv", b"<stata_dta><header>".to_vec(), "`agency-node dataset convert "),
     ] {
         assert_refused(read(name, &content, ""), expected);

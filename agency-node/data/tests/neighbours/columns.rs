@@ -3,7 +3,7 @@
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
 
-/// A seeded source of choices.
+/// A seeded random generator for test inputs.
 pub struct Dice(ChaCha20Rng);
 
 impl Dice {
@@ -27,7 +27,7 @@ pub struct Kind {
     pub cells: &'static [&'static str],
     /// Cells that suggest another format for the usual ones.
     pub rivals: &'static [&'static str],
-    /// The kind as which a changed export writes the column.
+    /// The column kind that a changed export writes instead.
     pub changes_to: &'static str,
 }
 

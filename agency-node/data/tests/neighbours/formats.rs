@@ -15,7 +15,7 @@ use super::writers::{gzip, workbook, zip};
 pub struct FileFormat {
     /// Name of the file or folder.
     pub file: &'static str,
-    /// What the owner's mapping has to say about it.
+    /// The mapping that this format requires.
     pub mapping: &'static str,
     /// Writes all rows, in place of what was there.
     pub write: fn(&Path, &[Row]),

@@ -1,8 +1,8 @@
 //! Registers and reads pairs of tables that differ by one row, in every file format and with every kind of column.
 //!
-//! The noise hides one row. So either one table of a pair is refused, or the sums of a question differ by at most the
-//! sensitivity and training gets the same records but one. That must hold if both tables are registered, if the row arrives
-//! after registration, and if the export has changed its format since. All choices come from seeds.
+//! The noise hides one row. So either one table of a pair is refused, or the sums of a query differ by at most the
+//! sensitivity and training gets the same records but one. That must hold if both tables are registered, if the row
+//! arrives after registration, and if the export has changed its format since. All choices come from seeds.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -33,7 +33,7 @@ const SIZES: [usize; 4] = [1, 3, 19, 42];
 /// Rows that are added to each table, one at a time.
 const STEPS: usize = 5;
 
-/// Columns that show how `x` was read: as a number, as a date and as a text. Their values lie on the grid of a question's
+/// Columns that show how `x` was read: as a number, as a date and as a text. Their values lie on the grid of a query's
 /// sums, so that no random rounding adds to the difference.
 const RULES: &str = "[columns.size]\nexpr = \"round(ln(abs(x) + 1))\"\n[columns.month]\nexpr = \"month(x)\"\n\
                      [columns.text]\nexpr = \"part(x, 8)\"\n";

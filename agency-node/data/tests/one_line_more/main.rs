@@ -1,7 +1,7 @@
-//! What one line more in a file does to the answer of a question, from the file's bytes to the sums that get noise.
+//! Tests the effect of one added line on a query's answer, from the file's bytes to the sums before noise.
 //!
-//! The noise hides one row. So whatever stands in a line, and wherever it is put, the sums must not move by more than one
-//! row can: see [`QuerySpec::norm_squared`]. Tables, hostile lines and places come from seeds.
+//! The noise hides one row, so a line with any content and position must not change the sums by more than one row can:
+//! see [`QuerySpec::norm_squared`]. Tables, adversarial lines and positions are generated from seeds.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -22,10 +22,10 @@ use tributary_job::query::{
     Column, Formula, Grid, Key, Moments, Output, QuerySpec, Selection, Tally,
 };
 
-/// Tables of each kind.
+/// Number of tables of each kind.
 const TABLES: u64 = 20;
 
-/// Lines that are put into each.
+/// Number of lines that are inserted into each table.
 const LINES: u64 = 10;
 
 /// Pieces of texts, and of hostile lines.
@@ -56,22 +56,22 @@ const PIECES: [&str; 24] = [
     "4,a",
 ];
 
-/// Who writes a file.
+/// The style in which a file is written.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Writer {
-    /// As the standard has it, with marks where they are needed.
+    /// RFC 4180, quoting only where needed.
     Standard,
-    /// The same with marks around each cell.
+    /// RFC 4180, quoting every cell.
     Quoted,
-    /// Marks within texts stand behind a backslash.
+    /// Quotation marks within cells are escaped with a backslash.
     Backslash,
-    /// Nobody thinks of marks; texts may have line breaks.
+    /// Quotation marks are not escaped, and texts may have line breaks.
     Careless,
     /// JSON lines.
     Json,
 }
 
-/// A source of choices.
+/// A seeded random generator for test inputs.
 struct Dice(ChaCha20Rng);
 
 impl Dice {
@@ -83,7 +83,7 @@ impl Dice {
         all[self.below(all.len())]
     }
 
-    /// A text of a few words, perhaps over several lines, and now and then with something odd.
+    /// Generates a short text, possibly multiline and occasionally with unusual content.
     fn text(&mut self, breaks: bool) -> String {
         let mut text = String::new();
         for _ in 0..self.below(6) {
@@ -96,7 +96,7 @@ impl Dice {
         text
     }
 
-    /// A line that somebody means ill with.
+    /// Returns an adversarial line.
     fn line(&mut self) -> String {
         let separator = self.of(&[",", ";", "\t", "\""]);
         let cells: Vec<&str> = (0..2 + self.below(9)).map(|_| self.of(&PIECES)).collect();
@@ -104,12 +104,12 @@ impl Dice {
     }
 }
 
-/// A file by its rows, each with its line end.
+/// A file as a list of rows, each with its line ending.
 struct Table {
     name: &'static str,
     header: String,
     rows: Vec<String>,
-    /// A row that is not in it.
+    /// An additional row that is not in the file.
     other: String,
     wide: bool,
 }
@@ -117,7 +117,7 @@ struct Table {
 impl Table {
     fn new(writer: Writer, breaks: bool, dice: &mut Dice) -> Self {
         let width = 3 + dice.below(3);
-        // Which columns the question reads; all others are texts.
+        // The columns that the query reads; all others are texts.
         let (port, number) = (dice.below(width), dice.below(width));
         let number = if number == port { (port + 1) % width } else { number };
         let delimiter = dice.of(&[",", ";", "\t"]);
@@ -157,7 +157,7 @@ impl Table {
         Self { name, header, rows, other, wide: dice.below(4) == 0 }
     }
 
-    /// Writes the file, with a line more behind so many rows.
+    /// Writes the file, optionally with an extra line after the given number of rows.
     fn write(&self, folder: &Path, more: Option<(&str, usize)>) {
         let (line, at) = more.unwrap_or(("", 0));
         let (before, behind) = self.rows.split_at(at);
@@ -170,7 +170,7 @@ impl Table {
     }
 }
 
-/// A cell as somebody writes it.
+/// Formats a cell in the writer's style.
 fn written(cell: &str, writer: Writer, delimiter: &str) -> String {
     let needs = cell.contains(['"', '\n', '\r']) || cell.contains(delimiter);
     match writer {
@@ -225,23 +225,23 @@ fn register_as_proposed(path: &Path) -> Option<Mapping> {
     }
 }
 
-/// The sums in steps of the grid, four to a unit: all values of these tables are on it.
+/// Returns the sums in grid steps of 1/4. All values of these tables lie on that grid.
 fn sums(path: &Path, mapping: &Mapping, spec: &QuerySpec) -> Vec<i64> {
     let mut table = Mapped::new(open(path, mapping.reading(path)).unwrap(), mapping);
     let rng = &mut ChaCha20Rng::from_seed([1; 32]);
     count(&mut table, spec, Grid::finest(1 << 60), rng).unwrap().sums
 }
 
-/// How far two vectors are apart, squared and in units.
+/// Returns the squared distance between two vectors, in units of the sensitivity.
 fn distance(a: &[i64], b: &[i64]) -> u64 {
     a.iter().zip(b).map(|(a, b)| (a - b).unsigned_abs().pow(2)).sum::<u64>().div_ceil(16)
 }
 
-/// What became of the tables of a writer.
+/// The results for the tables of one writer.
 #[derive(Debug, Default)]
 struct Outcome {
     registered: u64,
-    /// The most that a line more has moved the sums by, squared.
+    /// The largest squared change that an added line caused in the sums.
     moved: u64,
 }
 
@@ -261,7 +261,7 @@ fn outcome(writer: Writer, breaks: bool) -> Outcome {
         let Some(mapping) = mapping else { continue };
         let before = sums(&path, &mapping, &spec);
         let counted = before.iter().step_by(before.len() / 4).sum::<i64>() as u64;
-        // Where nobody thinks of marks, what a row is depends on the reader.
+        // If the writer does not escape quotes, row boundaries depend on the reader.
         if writer != Writer::Careless {
             assert_eq!(counted, 4 * 30, "{writer:?}, seed {seed}: all rows count");
         }
@@ -303,7 +303,7 @@ fn a_line_more_moves_the_sums_by_one_row_at_most() {
     }
 }
 
-/// How many rows a question would count.
+/// Returns the number of rows that a query would count.
 fn rows(path: &Path, mapping: &Mapping) -> u64 {
     let mut table = Mapped::new(open(path, mapping.reading(path)).unwrap(), mapping);
     table.select(&["label".to_owned()]).unwrap();
@@ -314,7 +314,7 @@ fn rows(path: &Path, mapping: &Mapping) -> u64 {
     rows
 }
 
-/// Letters with a label: in a table of two columns some of their lines look like whole rows.
+/// The rows are labelled multiline texts. In a two-column table, some of their lines look like complete rows.
 #[test]
 fn two_broken_rows_take_no_others_where_every_text_is_quoted() {
     let folder = tempfile::tempdir().unwrap();
@@ -325,7 +325,7 @@ fn two_broken_rows_take_no_others_where_every_text_is_quoted() {
     fs::write(&path, &known).unwrap();
     let mapping = register(&path, "").unwrap();
     assert_eq!(rows(&path, &mapping), 40);
-    // One opens a text, the other closes it, and neither is what it was meant to be.
+    // One stray quote appears to open a text, and the other appears to close it.
     let (first, last) = ("\"5 mm cut,1\n", "6\",1\n");
     for between in [1, 5, 15] {
         let others = row("fine", "1").repeat(between);
@@ -337,7 +337,7 @@ fn two_broken_rows_take_no_others_where_every_text_is_quoted() {
     assert_eq!(rows(&path, &mapping), 41);
 }
 
-/// A text is somebody's to write. None of its letters, and none of its lines where every text has marks, is a row.
+/// An adversary may control a text. None of its characters adds a row, nor do its lines if every text is quoted.
 #[test]
 fn whoever_writes_a_text_adds_one_row() {
     let folder = tempfile::tempdir().unwrap();
@@ -348,7 +348,7 @@ fn whoever_writes_a_text_adds_one_row() {
     };
     let plain = |text: &str| text.as_bytes().to_vec();
     let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
-    // Each letter of a row as one whose halves are the other way round.
+    // A row in which each character has its two UTF-16 bytes swapped.
     let halves: String =
         "\"fine\",\"1\"\n".chars().map(|c| char::from_u32((c as u32) << 8).unwrap()).collect();
     let lines = "\"she wrote:\n".to_owned() + &"fine,1\n".repeat(300) + "bye\",\"1\"\n";
@@ -359,7 +359,7 @@ fn whoever_writes_a_text_adds_one_row() {
         assert_eq!(self::rows(&path, &mapping), 40);
         rows(form, more);
         assert_eq!(self::rows(&path, &mapping), 41, "{more:.20?}");
-        // Nor is it taken for others by a registration that finds it there.
+        // A registration of the file with this line does not misread it either.
         assert_eq!(self::rows(&path, &register(&path, "").unwrap()), 41);
     }
 }

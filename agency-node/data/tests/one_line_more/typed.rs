@@ -1,5 +1,5 @@
-//! The same where a program gives each column a type, and one row can change it: tables stand here before and after as programs
-//! such as pandas write them.
+//! The same tests for typed columns, whose type one row can change. Each table is written before and after the change,
+//! as programs such as pandas would write it.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -71,7 +71,7 @@ fn ports(rows: i64) -> Cells {
     Cells::Text((0..rows).map(|i| if i % 3 == 0 { "a" } else { "b" }.to_owned()).collect())
 }
 
-/// How far the sums move from one state of a table to the next, squared, and that all rows count before.
+/// Returns the squared change of the sums between two states of a table, and asserts that all rows count in the first.
 fn moved(path: &Path, own: &str, spec: &QuerySpec, write: impl Fn(bool)) -> u64 {
     write(false);
     let mapping = register(path, own).unwrap();
@@ -81,7 +81,7 @@ fn moved(path: &Path, own: &str, spec: &QuerySpec, write: impl Fn(bool)) -> u64 
     distance(&before, &sums(path, &mapping, spec))
 }
 
-/// Day, month and year of a row, and when that is.
+/// Returns a row's day, month and year, and the corresponding timestamp.
 fn day(row: i64) -> ([i64; 3], i64) {
     let (day, month) = (row % 28 + 1, row % 2 * 6 + 1);
     // The first of January or July 2024, in days since 1970.
@@ -94,7 +94,7 @@ fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
     let folder = tempfile::tempdir().unwrap();
     let path = &folder.path().join("t.parquet");
     let norm = question().norm_squared(Version::NEWEST);
-    // A day that there is not, and one that was written the other way round. Only a declared pattern can read 03/04/2024.
+    // A nonexistent date, and one with day and month swapped. Only a declared pattern can read 03/04/2024.
     for (mark, odd) in [("/", "31/02/2024"), ("/", "12/31/2024"), ("-", "unknown")] {
         let far = moved(path, &months(mark), &question(), |more| {
             let texts =
@@ -107,7 +107,7 @@ fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
         });
         assert!(far <= norm, "{odd}: {far}");
     }
-    // A code among numbers, in a file that had commas before decimals.
+    // A code among numbers, also in a file with decimal commas.
     for comma in [false, true] {
         let far = moved(path, "", &question(), |more| {
             let number = |row: i64| (row % 17) as f64 / 2.0;
@@ -125,7 +125,7 @@ fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
     }
 }
 
-/// CSV and JSON lines that a program writes again and again from a table of its own.
+/// Covers CSV and JSON lines that a program repeatedly exports from a typed table.
 #[test]
 fn nor_does_it_where_the_file_has_no_types() {
     let folder = tempfile::tempdir().unwrap();
@@ -161,7 +161,8 @@ fn nor_does_it_where_the_file_has_no_types() {
     assert!(far <= norm, "{far}");
 }
 
-/// A whole number that is missing makes decimals of all others: for sums, and for what takes numbers by their digits.
+/// One missing integer turns all others into decimals. This must affect neither sums nor functions that read a number's
+/// digits.
 #[test]
 fn a_missing_number_changes_no_other() {
     let folder = tempfile::tempdir().unwrap();
@@ -190,7 +191,7 @@ fn a_missing_number_changes_no_other() {
                 let odd = if more { line("", "a", dose) } else { String::new() };
                 fs::write(path, line("x", "port", "dose") + &rows + &odd).unwrap();
             };
-            // The row may also go, and the others become whole.
+            // The row may also be removed, which turns the other values into integers.
             for goes in [false, true] {
                 let far = moved(path, own, &question(), |more| write(more != goes));
                 assert!(far <= norm, "{mark:?}, {dose}, {zero}, {own}, {goes}: {far}");
@@ -199,7 +200,7 @@ fn a_missing_number_changes_no_other() {
     }
 }
 
-/// Also for what takes days by their letters.
+/// Also covers functions that read dates as text.
 #[test]
 fn a_time_or_a_word_among_days_changes_no_other() {
     let folder = tempfile::tempdir().unwrap();
@@ -235,7 +236,7 @@ fn a_time_or_a_word_among_days_changes_no_other() {
     }
 }
 
-/// As JSON lines have them, too.
+/// Also covers JSON lines.
 #[test]
 fn a_row_that_is_nobody_s_takes_no_person_out() {
     let folder = tempfile::tempdir().unwrap();
@@ -247,7 +248,7 @@ fn a_row_that_is_nobody_s_takes_no_person_out() {
         let (rows, all) = (0..ROWS, ROWS + i64::from(more));
         let who = match more {
             false => Cells::Whole(rows.map(who).collect()),
-            // As decimals, which have no place for their last digits.
+            // As floating-point numbers, which lose their last digits.
             true => Cells::Decimal(rows.map(|row| who(row) as f64).chain([f64::NAN]).collect()),
         };
         let x = Cells::Whole((0..all).map(|row| row % 9).collect());
@@ -274,7 +275,7 @@ fn a_row_of_one_file_makes_no_folder_unreadable() {
     let codes = |rows: i64| (0..rows).map(|row| format!("{row}"));
     let other = |name: &str| folder.path().join(name);
     for (what, columns) in [
-        // The rows' own numbers, since one was taken out.
+        // The row index, which is written because a row was dropped.
         (
             "index",
             vec![("x", x(ROWS - 1)), ("__index_level_0__", x(ROWS - 1)), ("code", x(ROWS - 1))],
@@ -306,12 +307,12 @@ fn a_row_of_one_file_makes_no_folder_unreadable() {
     }
 }
 
-/// As Spark and DuckDB write the records of a day, where none had a value.
+/// Spark and DuckDB omit a column from a day's file if none of its records has a value.
 #[test]
 fn nor_does_a_file_that_lacks_a_column() {
     let folder = tempfile::tempdir().unwrap();
     let norm = question().norm_squared(Version::NEWEST);
-    // At and between the bounds nothing is rounded, whatever comes before it.
+    // Values at the bounds and their midpoint need no rounding, so the row order does not matter.
     let x = |rows: i64| Cells::Whole((0..rows).map(|row| row % 3 * 4).collect());
     // The new file comes before the others and after them.
     for name in ["0.parquet", "9.parquet"] {

@@ -1,28 +1,28 @@
-//! What an entry of the audit record says. Records live for years: a kind that was ever written is read
-//! for good, and fields are only added.
+//! The events of the audit log. Logs are kept for years, so every kind that was ever written must stay readable, and
+//! fields may only be added.
 
 use serde::{Deserialize, Serialize};
 use tributary_job::source::SignedSource;
 use tributary_ledger::Head;
 
-/// Kind of the entry that says that entries were lost.
+/// Kind of the entry that reports lost entries.
 pub const GAP: &str = "record-gap";
 
-/// One event.
+/// An audit event.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Event {
-    /// The agency enrolled: keys were made here.
+    /// The agency enrolled, and this node generated its keys.
     Enrolled {
         /// The agency.
         agency: String,
-        /// Where the aggregator is.
+        /// The aggregator's address.
         aggregator: String,
         /// Fingerprint of the aggregator's signing key.
         aggregator_key: String,
         /// Fingerprint of this node's signing key.
         signing_key: String,
-        /// Who did it.
+        /// The user who ran the command.
         by: String,
     },
     /// The daemon has started and read its policy.
@@ -43,50 +43,50 @@ pub enum Event {
     RequestOpened {
         /// The job's hash, hex.
         job: String,
-        /// For whose, in words.
+        /// Description of the approval that is required.
         why: String,
     },
-    /// A job was refused, or an agency's own list said no.
+    /// A job was refused, possibly because of the agency's own list.
     JobRefused {
         /// The job's hash, hex.
         job: String,
         /// The code that was sent.
         code: String,
-        /// In words for the operator.
+        /// Explanation for the operator.
         why: String,
     },
     /// A job was accepted.
     JobAccepted {
         /// The job.
         job: Job,
-        /// Who approved it.
+        /// The approval on which the job was accepted.
         grounds: String,
-        /// Version of the dataset, as this node names it.
+        /// The node's version identifier for the dataset.
         dataset_version: String,
-        /// What the aggregator is told that this agency takes part with. Earlier software told nothing.
+        /// The source statement that was sent to the aggregator. Earlier versions sent none.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         source: Option<SignedSource>,
     },
-    /// A job in progress waits: no round runs until it goes on.
+    /// A running job was paused. No round runs until it resumes.
     JobPaused {
         /// The job's hash, hex.
         job: String,
         /// The code that was sent.
         code: String,
-        /// In words for the operator.
+        /// Explanation for the operator.
         why: String,
     },
-    /// A job goes on: one that waited, or with another version, card or approval than was said before.
+    /// A paused job resumed, or a job continues with a different dataset version, dataset card or approval.
     JobResumed {
         /// The job's hash, hex.
         job: String,
-        /// Who approved it.
+        /// The approval on which the job continues.
         grounds: String,
-        /// What the aggregator is told from now on that this agency takes part with, if that is new.
+        /// The new source statement for the aggregator, if it changed.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         source: Option<SignedSource>,
     },
-    /// An attempt is paid for and may leave.
+    /// An attempt was charged, and its vector may be sent.
     Release {
         /// The job's hash, hex.
         job: String,
@@ -94,13 +94,13 @@ pub enum Event {
         round: u32,
         /// Attempt.
         attempt: u16,
-        /// What is released.
+        /// The kind of release.
         operation: String,
         /// The dataset.
         dataset: String,
         /// Renyi divergence that the attempt costs, at the account's order; 0 in mode `none`.
         rdp: f64,
-        /// Epsilon that the account has spent with it; absent where no number bounds it.
+        /// The account's spent epsilon, including this attempt. Absent if the privacy loss is unbounded.
         epsilon_spent: Option<f64>,
     },
     /// A round is certified.
@@ -114,11 +114,11 @@ pub enum Event {
         /// Agencies whose vectors are in the sum.
         survivors: Vec<String>,
     },
-    /// A job is over here.
+    /// A job ended at this node.
     JobEnded {
         /// The job's hash, hex.
         job: String,
-        /// How.
+        /// Description of how the job ended.
         outcome: String,
     },
     /// A data steward approved a job.
@@ -127,39 +127,39 @@ pub enum Event {
         job: String,
         /// The dataset.
         dataset: String,
-        /// Its version, as this node names it.
+        /// The node's version identifier for the dataset.
         dataset_version: String,
         /// The steward.
         steward: String,
         /// Fingerprint of their key.
         steward_key: String,
-        /// Until when, RFC 3339.
+        /// Expiry time, in RFC 3339 format.
         expires: String,
-        /// Who ran the command.
+        /// The user who ran the command.
         by: String,
         /// The signed statement, if a passkey has signed it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         proof: Option<Box<super::PasskeyProof>>,
     },
-    /// Somebody denied a job.
+    /// A job was denied.
     Denied {
         /// The job's hash, hex.
         job: String,
-        /// Who, and who ran the command.
+        /// The person who decided, and the user who ran the command.
         by: String,
-        /// Why.
+        /// The reason given.
         reason: String,
     },
-    /// Somebody took an approval back.
+    /// A job's approval was revoked.
     Revoked {
         /// The job's hash, hex.
         job: String,
-        /// Who, and who ran the command.
+        /// The person who decided, and the user who ran the command.
         by: String,
-        /// Why.
+        /// The reason given.
         reason: String,
     },
-    /// Somebody asks for access, by the aggregator.
+    /// The aggregator forwarded a study (a data access request).
     StudyOffered {
         /// The study.
         study: Study,
@@ -175,90 +175,90 @@ pub enum Event {
         study: String,
         /// The dataset.
         dataset: String,
-        /// Its version, as this node names it; `any` for every one.
+        /// The node's version identifier for the dataset, or `any` for all versions.
         dataset_version: String,
-        /// Whether networks are covered that its jobs bring.
+        /// Whether the approval covers custom networks that the study's jobs supply.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         own_networks: bool,
         /// The steward.
         steward: String,
         /// Fingerprint of their key.
         steward_key: String,
-        /// Until when, RFC 3339.
+        /// Expiry time, in RFC 3339 format.
         expires: String,
-        /// Who ran the command.
+        /// The user who ran the command.
         by: String,
         /// The signed statement, if a passkey has signed it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         proof: Option<Box<super::PasskeyProof>>,
     },
-    /// Somebody denied a study.
+    /// A study was denied.
     StudyDenied {
         /// The study's hash, hex.
         study: String,
-        /// Who, and who ran the command.
+        /// The person who decided, and the user who ran the command.
         by: String,
-        /// Why.
+        /// The reason given.
         reason: String,
     },
-    /// Somebody took the approval of a study back.
+    /// A study's approval was revoked.
     StudyRevoked {
         /// The study's hash, hex.
         study: String,
-        /// Who, and who ran the command.
+        /// The person who decided, and the user who ran the command.
         by: String,
-        /// Why.
+        /// The reason given.
         reason: String,
     },
     /// A dataset was registered.
     DatasetAdded {
-        /// Its name.
+        /// The dataset's name.
         dataset: String,
-        /// The count that others are told.
+        /// The rounded, public record count.
         declared_records: u64,
-        /// Version of its file, as this node names it.
+        /// The node's version identifier for the dataset's file.
         dataset_version: String,
-        /// Who did it.
+        /// The user who ran the command.
         by: String,
     },
-    /// A dataset's file is another one than when it was last looked at.
+    /// A dataset's file changed since it was last read.
     DatasetChanged {
-        /// Its name.
+        /// The dataset's name.
         dataset: String,
-        /// Version before.
+        /// The previous version.
         was: String,
-        /// Version now.
+        /// The new version.
         is: String,
     },
-    /// A dataset got another mapping: its file is read in another way.
+    /// A dataset's mapping was replaced, which changes how its file is read.
     DatasetMapped {
-        /// Its name.
+        /// The dataset's name.
         dataset: String,
-        /// Version before, the newest in this record.
+        /// The previous version: the latest one in this log.
         was: String,
-        /// Version now.
+        /// The new version.
         is: String,
-        /// Who did it.
+        /// The user who ran the command.
         by: String,
     },
     /// A dataset was withdrawn: no job uses it again.
     DatasetWithdrawn {
-        /// Its name.
+        /// The dataset's name.
         dataset: String,
-        /// Why. Nobody else is told.
+        /// The reason given, which is not sent to any other party.
         reason: String,
-        /// Who did it.
+        /// The user who ran the command.
         by: String,
     },
     /// A steward was registered or removed.
     Steward {
         /// `added` or `removed`.
         what: String,
-        /// Their name.
+        /// The steward's name.
         steward: String,
         /// Fingerprint of their key.
         steward_key: String,
-        /// Who did it.
+        /// The user who ran the command.
         by: String,
     },
     /// A peer's key was pinned or unpinned.
@@ -269,35 +269,35 @@ pub enum Event {
         agency: String,
         /// Fingerprint of its signing key.
         fingerprint: String,
-        /// Who did it.
+        /// The user who ran the command.
         by: String,
     },
-    /// The node's certificate is about to end, and has not been renewed.
+    /// The node's certificate is about to expire and has not been renewed.
     CertificateEnds {
-        /// When, RFC 3339.
+        /// Expiry time, in RFC 3339 format.
         ends: String,
     },
-    /// Another command that changed something.
+    /// Any other command that changed the node's state.
     Operator {
         /// The command.
         command: String,
-        /// What came of it.
+        /// The command's outcome.
         outcome: String,
-        /// Who ran it.
+        /// The user who ran the command.
         by: String,
     },
-    /// Entries of this record were lost; what follows goes on without them.
+    /// Entries of this log were lost, and the log continues without them.
     RecordGap {
-        /// The newest head that is known of them.
+        /// The latest known head of the lost entries.
         lost: Head,
-        /// Why, as the operator says it.
+        /// The reason that the operator gave.
         reason: String,
-        /// Who said so.
+        /// The user who ran the command.
         by: String,
     },
 }
 
-/// A job, as far as people ask about it afterwards.
+/// The details of a job that the audit log records.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Job {
@@ -309,20 +309,20 @@ pub struct Job {
     pub dataset: String,
     /// Privacy mode.
     pub mode: String,
-    /// Epsilon that it plans for; absent in mode `none`.
+    /// The planned epsilon. Absent in mode `none`.
     pub epsilon: Option<f64>,
     /// Its delta.
     pub delta: f64,
     /// Secure rounds.
     pub rounds: u32,
-    /// The other members of its roster and this agency.
+    /// The agencies in the job's roster, including this one.
     pub agencies: Vec<String>,
-    /// What is asked, in a line, if it is a question. Earlier software did not say.
+    /// A one-line description, if the job is a query. Earlier versions did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asks: Option<String>,
 }
 
-/// A study, as far as people ask about it afterwards.
+/// The details of a study that the audit log records.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Study {
@@ -330,24 +330,24 @@ pub struct Study {
     pub hash: String,
     /// Its title.
     pub title: String,
-    /// Who asks, as the aggregator says.
+    /// The requesting researcher, according to the aggregator.
     pub by: String,
     /// The dataset.
     pub dataset: String,
-    /// The most that its jobs may take of the dataset's budget.
+    /// Maximum epsilon that the study's jobs may spend from the dataset's budget.
     pub epsilon: f64,
     /// Its last day.
     pub until: String,
 }
 
 impl Event {
-    /// Kind in the record: the name of its variant, as the body has it.
+    /// Returns the entry kind, which is the serialised name of the variant.
     pub fn kind(&self) -> String {
         let body = self.to_body().unwrap_or_default();
         body.get("event").and_then(|kind| kind.as_str()).unwrap_or_default().to_owned()
     }
 
-    /// As the body of an entry.
+    /// Serialises the event as the body of a log entry.
     ///
     /// # Errors
     /// If it cannot be written as JSON.
@@ -355,10 +355,10 @@ impl Event {
         serde_json::to_value(self)
     }
 
-    /// From the body of an entry.
+    /// Parses the body of a log entry.
     ///
     /// # Errors
-    /// What does not fit, in words.
+    /// Fails if the body is not a valid event.
     pub fn from_body(body: &serde_json::Value) -> Result<Self, serde_json::Error> {
         serde_json::from_value(body.clone())
     }

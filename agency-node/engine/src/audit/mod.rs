@@ -1,10 +1,10 @@
-//! The node's audit record: who did what, when, with what outcome. Append-only, hash-chained, signed
-//! with the node's key, kept beside the budget book.
+//! The node's audit log: an append-only hash chain of actions with their actor, time and outcome. It is signed with the
+//! node's key and stored beside the budget ledger.
 //!
-//! Here is what an entry says and how a record is checked; the database appends
-//! (the daemon's `storage/audit.rs`), which also keeps its head in a file outside. Entries hold
-//! public things, names of people who decided, and this node's own words for the operator; never a
-//! cell, a count of a table, a private key or a passphrase.
+//! This module defines the events and verifies a log. The daemon's `storage/audit.rs` appends entries and keeps the
+//! head in a file outside the database. Entries contain public values, the names of the people who made decisions, and
+//! this node's messages to the operator. They never contain a cell value, a table's exact count, a private key or a
+//! passphrase.
 
 pub mod event;
 mod proof;
@@ -18,52 +18,52 @@ use tributary_secagg::VerifyingKey;
 pub use event::Event;
 pub use proof::PasskeyProof;
 
-/// What an entry says of a version that stands in no earlier one.
+/// Placeholder for a previous dataset version that no earlier entry records.
 pub const NOT_RECORDED: &str = "not recorded";
 
-/// A text that stands in every line which names a version of a dataset: the beginning of their kinds.
+/// A substring of every line that names a dataset version: the common prefix of those event kinds.
 pub const ABOUT_DATASETS: &str = "\"dataset-";
 
-/// What a whole record holds.
+/// Summary of a verified audit log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Checked {
-    /// Its head.
+    /// The head of the log.
     pub head: Head,
-    /// Entries that say that earlier ones were lost.
+    /// Number of entries that report the loss of earlier entries.
     pub gaps: u64,
 }
 
-/// Why a record is not believed.
+/// A verification failure of the audit log.
 #[derive(Debug, thiserror::Error)]
 pub enum AuditError {
-    /// The chain or a signature.
+    /// The hash chain is broken or a signature is invalid.
     #[error("audit {0}")]
     Ledger(#[from] tributary_ledger::LedgerError),
-    /// It chains, but an entry is not of this record.
-    #[error("audit record, line {line}: {problem}")]
+    /// The hash chain is intact, but an entry is not a valid audit event.
+    #[error("audit log, line {line}: {problem}")]
     Entry {
-        /// The line.
+        /// The line number, starting at 1.
         line: u64,
-        /// What is wrong.
+        /// Description of the problem.
         problem: String,
     },
-    /// It does not contain a head that was kept elsewhere.
+    /// The log does not contain a head that was stored elsewhere.
     #[error(
-        "the audit record has {found} entries and does not contain the head {kept}: entries at its end \
-         are missing, or it was rewritten"
+        "the audit log has {found} entries and does not contain the head {kept}: entries at its end are missing, or \
+         it was rewritten"
     )]
     Head {
-        /// The head that should be in it.
+        /// The head that the log should contain.
         kept: String,
-        /// Entries that it has.
+        /// Number of entries in the log.
         found: u64,
     },
 }
 
-/// Checks a record's lines against the node's signing key and a head that was kept outside.
+/// Verifies the lines of an audit log against the node's signing key and an externally stored head.
 ///
 /// # Errors
-/// At the first entry that was changed, is missing or stands elsewhere; for an end that is missing.
+/// Fails at the first modified, missing or reordered entry, or if the log is truncated.
 pub fn check(
     lines: &[String],
     key: &VerifyingKey,
@@ -72,7 +72,7 @@ pub fn check(
     check_after(Checked::default(), lines, key, kept)
 }
 
-/// As [`check`], of the lines that follow those which were checked `before`; `kept` has to be among the new ones.
+/// Like [`check`], for the lines that follow those verified `before`. `expected_head` must be among the new lines.
 ///
 /// # Errors
 /// As [`check`].
@@ -90,7 +90,7 @@ pub fn check_after(
             let event = Event::from_body(&entry.body).map_err(|error| error.to_string());
             let is_event = event.and_then(|event| match event.kind() {
                 kind if kind == entry.kind => proof::check(&event),
-                kind => Err(format!("an entry {} whose content is a {kind}", entry.kind)),
+                kind => Err(format!("an entry of kind {} has content of kind {kind}", entry.kind)),
             });
             if let (Err(problem), None) = (is_event, &bad) {
                 bad = Some(AuditError::Entry { line: entry.sequence + 1, problem });
@@ -109,10 +109,10 @@ pub fn check_after(
     }
 }
 
-/// The newest version of each dataset that a record names.
+/// Returns the latest version of each dataset that the audit log names.
 ///
 /// # Errors
-/// If a line is no entry.
+/// Fails if a line is not a log entry.
 pub fn dataset_versions(lines: &[String]) -> Result<BTreeMap<String, String>, serde_json::Error> {
     let mut known = BTreeMap::new();
     for line in lines {
@@ -129,7 +129,7 @@ pub fn dataset_versions(lines: &[String]) -> Result<BTreeMap<String, String>, se
     Ok(known)
 }
 
-/// Whether a record that ends with this entry has this head.
+/// Returns whether `head` is the head of a log that ends with `entry`.
 fn is_head(entry: &Entry, head: &Head) -> bool {
     entry.sequence + 1 == head.length && entry.hash == head.hash
 }

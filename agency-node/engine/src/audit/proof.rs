@@ -1,4 +1,4 @@
-//! An approval by passkey as the audit record keeps it: with all that an auditor needs to verify it without the node.
+//! A passkey approval as stored in the audit log, with everything that an auditor needs to verify it without the node.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,17 +1,18 @@
-//! What an entry says, in a line for people. Names and reasons in it are whoever's they are: text, and nothing else.
+//! One-line descriptions of audit events. They include names and reasons from other parties, which must be treated as
+//! plain text.
 
 use super::Event;
 use super::event::Job;
 
 impl Event {
-    /// What was done, by whom and why.
+    /// Describes the action, its actor and its reason.
     pub fn in_words(&self) -> String {
         match self {
             Self::Enrolled { agency, aggregator, by, .. } => {
                 format!("{by} enrolled this node as {agency} at {aggregator}")
             }
             Self::PolicyLoaded { version, .. } => {
-                format!("the daemon of version {version} began with its policy")
+                format!("the daemon (version {version}) started and loaded its policy")
             }
             Self::OfferSeen { job, .. } => format!("{} was offered", named(job)),
             Self::RequestOpened { job, why } => {
@@ -21,14 +22,14 @@ impl Event {
             Self::JobAccepted { job, grounds, .. } => {
                 format!("{} was accepted: {grounds}", named(job))
             }
-            Self::JobPaused { job, why, .. } => format!("job {} waits: {why}", short(job)),
+            Self::JobPaused { job, why, .. } => format!("job {} was paused: {why}", short(job)),
             Self::JobResumed { job, grounds, .. } => {
-                format!("job {} goes on: {grounds}", short(job))
+                format!("job {} resumed: {grounds}", short(job))
             }
             Self::Release { job, round, operation, dataset, epsilon_spent, .. } => {
                 let spent = epsilon_spent.map(|spent| format!("; epsilon {spent:.3} is spent"));
                 let (job, spent) = (short(job), spent.unwrap_or_default());
-                format!("job {job}, round {round}: {operation} on {dataset} was paid for{spent}")
+                format!("job {job}, round {round}: {operation} on {dataset} was charged{spent}")
             }
             Self::RoundCertified { job, round, survivors, .. } => {
                 let agencies = survivors.len();
@@ -38,7 +39,7 @@ impl Event {
                 )
             }
             Self::JobEnded { job, outcome } => {
-                format!("job {} is over here: {outcome}", short(job))
+                format!("job {} ended at this node: {outcome}", short(job))
             }
             Self::Approved { job, dataset, steward, expires, by, .. } => {
                 format!("{steward} approved job {} on {dataset} until {expires} ({by})", short(job))
@@ -57,7 +58,7 @@ impl Event {
             Self::StudyApproved { study, dataset, steward, expires, own_networks, by, .. } => {
                 let study = short(study);
                 let networks =
-                    if *own_networks { ", with networks that its jobs bring" } else { "" };
+                    if *own_networks { ", including its jobs' custom networks" } else { "" };
                 format!(
                     "{steward} approved study {study} of {dataset} until {expires}{networks} ({by})"
                 )
@@ -75,7 +76,7 @@ impl Event {
                 format!("the file of {dataset} has changed: it is version {is}")
             }
             Self::DatasetMapped { dataset, is, by, .. } => {
-                format!("{by} gave {dataset} another mapping: it is version {is}")
+                format!("{by} changed the mapping of {dataset}: it is version {is}")
             }
             Self::DatasetWithdrawn { dataset, reason, by } => {
                 format!("{by} withdrew {dataset}: {reason}")
@@ -83,12 +84,12 @@ impl Event {
             Self::Steward { what, steward, by, .. } => format!("{by}: steward {steward} {what}"),
             Self::Peer { what, agency, by, .. } => format!("{by}: the key of {agency} {what}"),
             Self::CertificateEnds { ends } => {
-                format!("this node's certificate ends at {ends} and has not been renewed")
+                format!("this node's certificate expires at {ends} and has not been renewed")
             }
             Self::Operator { command, outcome, by } => format!("{by}, {command}: {outcome}"),
             Self::RecordGap { lost, reason, by } => {
                 format!(
-                    "{by} went on after {} entries of which some are lost: {reason}",
+                    "{by} continued the log after {} entries, of which some are lost: {reason}",
                     lost.length
                 )
             }
@@ -96,15 +97,15 @@ impl Event {
     }
 }
 
-/// A job by its name; a question, whose name says nothing, with what it asks.
+/// Describes a job by its name. A query's name is uninformative, so its description is added.
 fn named(Job { name, dataset, asks, .. }: &Job) -> String {
     match asks {
-        Some(asks) => format!("the question {name} on {dataset} ({})", asks.trim_end_matches('.')),
+        Some(asks) => format!("the query {name} on {dataset} ({})", asks.trim_end_matches('.')),
         None => format!("the job {name} on {dataset}"),
     }
 }
 
-/// How people call a job or a study.
+/// Returns the hash prefix by which users identify a job or study.
 fn short(hash: &str) -> &str {
     hash.get(..12).unwrap_or(hash)
 }

@@ -1,4 +1,4 @@
-//! A record that was tampered with is found, wherever it was.
+//! Tests that tampering is detected at any position in the audit log.
 
 use tributary_ledger::{Chain, Head};
 use tributary_secagg::Identity;
@@ -44,10 +44,10 @@ fn changed_missing_reordered_cut_and_foreign_entries_are_found() {
         let error = check(cut, &public, Some(&head)).unwrap_err();
         assert!(matches!(error, AuditError::Head { .. }), "{error}");
     }
-    // A record that somebody else wrote from the beginning.
+    // A log that was forged from the start with another key.
     let (forged, _) = record(6, &other);
     assert!(check(&forged, &public, None).is_err());
-    // A longer record still contains the head.
+    // A longer log still contains the head.
     let (longer, _) = record(8, &key);
     check(&longer, &public, Some(&head)).unwrap();
 }
@@ -81,7 +81,7 @@ fn an_entry_that_chains_and_is_no_event_is_refused() {
     let body = serde_json::json!({ "event": "job-ended", "job": "x", "outcome": "y" });
     let entry = chain.append("2026-01-01T00:00:00Z", "enrolled", body, sign).unwrap();
     let error = check(&[entry.to_line().unwrap()], &key.verifying_key(), None).unwrap_err();
-    assert!(error.to_string().contains("whose content is a job-ended"), "{error}");
+    assert!(error.to_string().contains("has content of kind job-ended"), "{error}");
 }
 
 #[test]

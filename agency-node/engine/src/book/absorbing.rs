@@ -1,5 +1,5 @@
-//! What another book of this agency has spent comes to count here: that of a copy of the directory which ran beside
-//! this one, or of an earlier enrolment.
+//! Absorbs the spending of another budget ledger of this agency, from a copy of the node directory that ran
+//! concurrently or from an earlier enrolment.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,12 @@ use super::account::DatasetBook;
 use super::{Book, BookEntry, BookError, DeltaCost, StudyCost, unknown};
 
 impl Book {
-    /// Lets what another book of this agency has spent count here, as far as it does not yet: all that it has beyond
-    /// the entries that both have, and beyond an earlier part of it that was absorbed. One entry an account; none if
-    /// there is nothing.
+    /// Adds the spending of another ledger of this agency that is not yet counted here: everything after the common
+    /// prefix, and after any part that was absorbed earlier. Returns one entry for each account with new spending.
     ///
     /// # Errors
-    /// [`BookError::UnknownDataset`] for one that has no budget here, [`BookError::OtherTerms`] if the other account's
-    /// numbers say nothing at the order of this one's; or if the other book does not hold.
+    /// [`BookError::UnknownDataset`] if a dataset has no budget here, and [`BookError::OtherTerms`] if the other
+    /// account's costs give no bound at this account's Renyi order. Also fails if the other ledger is invalid.
     pub fn absorb(
         &mut self,
         own: &[Entry],
@@ -32,8 +31,8 @@ impl Book {
         if known == other.len() {
             return Ok(Vec::new());
         }
-        // What was open when the books parted, each may have charged in full. What was open when an earlier part
-        // was absorbed counts already.
+        // Both ledgers may have fully charged a job that was open when they diverged. A job that was open when an
+        // earlier part was absorbed is already counted.
         let later = other.get(known..).unwrap_or_default().iter();
         let released: BTreeSet<String> = later
             .filter_map(|entry| match BookEntry::from_body(&entry.body) {
@@ -43,7 +42,7 @@ impl Book {
             .collect();
         let counted = |earlier: &DatasetBook| match absorbed > common {
             true => (earlier.committed(), earlier.delta_terms()),
-            // A job that released nothing more there takes no more of delta either.
+            // A job with no further release in the other ledger consumes no further delta.
             false => (earlier.charged_without(&released), earlier.delta_terms_without(&released)),
         };
         let after = Self::replay(other)?;
@@ -59,7 +58,7 @@ impl Book {
             };
             let is_new = |job: &&String| earlier.is_none_or(|old| !old.unprotected.contains(*job));
             let unprotected: Vec<_> = account.unprotected.iter().filter(is_new).cloned().collect();
-            // Nobody knows what lost entries charged.
+            // The charges in lost entries are unknown.
             let lost = account.written_off && !earlier.is_some_and(|earlier| earlier.written_off);
             let spent = more != Spent::default() || lost;
             if !spent && delta == DeltaCost::default() && unprotected.is_empty() {
@@ -77,7 +76,7 @@ impl Book {
                 let priced = |gaussian: f64| {
                     here.limit.gaussian.map(|limit| match &account.limit.gaussian {
                         Some(there) if limit.bounds(there) => gaussian,
-                        // Its numbers say nothing here, or there are none.
+                        // The other account's Gaussian costs are absent or give no bound here.
                         _ => UNPRICED,
                     })
                 };
@@ -100,7 +99,8 @@ impl Book {
         entries.into_iter().map(|entry| self.write(entry, at, identity)).collect()
     }
 
-    /// The accounts here of everything that pays from one account there: the same people may be in all of it.
+    /// Returns this ledger's accounts for all datasets that share one account in the other ledger, since they may all
+    /// contain the same people.
     fn accounts_like(&self, dataset: &str, there: &Self) -> Result<BTreeSet<String>, BookError> {
         let own = self.account_of(dataset).ok_or_else(|| unknown(dataset))?;
         let sharing = there.shared.iter().filter(|(_, account)| *account == dataset);

@@ -1,6 +1,6 @@
-//! One account: what may be spent, what has been spent, and which jobs may still charge.
+//! A budget account: its limit, its spending and its open jobs.
 //!
-//! Plain arithmetic over entries in order; it knows no chain, no signature and no clock.
+//! This module only applies entries in order. It is independent of the hash chain, signatures and the clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,28 +13,28 @@ use super::grant::{DeltaCost, Grant};
 use super::limits::{BudgetLimit, BudgetStatus};
 use super::reservation::Reservation;
 
-/// One account.
+/// The privacy budget of one dataset, or of several that share it.
 #[derive(Debug, Clone)]
 pub struct DatasetBook {
-    /// Limit and order.
+    /// The budget limit and the Renyi order.
     pub limit: BudgetLimit,
     /// Jobs that may still charge.
     pub open: BTreeMap<String, Reservation>,
-    /// Jobs that are over; none of them is ever opened again.
+    /// Jobs that have ended. They are never reopened.
     pub closed: BTreeSet<String>,
-    /// Jobs without differential privacy: from the first one on, no epsilon bounds these records.
+    /// Jobs without differential privacy. After the first one, no epsilon bounds the privacy loss of these records.
     pub unprotected: BTreeSet<String>,
-    /// Whether lost entries made everything count as spent.
+    /// Whether the account is treated as fully spent because ledger entries were lost.
     pub written_off: bool,
-    /// What jobs that are over have charged.
+    /// Total charges of closed jobs.
     pub(super) settled: Spent,
-    /// What they took of delta besides their noise.
+    /// The delta that closed jobs consumed apart from their noise.
     pub(super) settled_delta: DeltaCost,
     /// Every charge with its time.
     pub(super) history: Vec<super::year::Charge>,
-    /// What each job that is over has charged in Gaussian differential privacy.
+    /// The charge of each closed job, in Gaussian differential privacy.
     pub(super) paid: BTreeMap<String, f64>,
-    /// What jobs that are over have charged, by the keys of the study and the project that they name.
+    /// Charges of closed jobs, keyed by the study and by the project that they name.
     pub(super) studies: BTreeMap<String, Spent>,
 }
 
@@ -54,19 +54,19 @@ impl DatasetBook {
         }
     }
 
-    /// Charged for good.
+    /// Returns the total of all charges, which are permanent.
     pub fn charged(&self) -> Spent {
         self.open.values().map(Reservation::charged).fold(self.settled, Spent::plus)
     }
 
-    /// Charged for good, and what open jobs may charge at most.
+    /// Returns the charges of closed jobs plus the full reservations of open jobs.
     pub fn committed(&self) -> Spent {
         self.open.values().map(Reservation::reserved).fold(self.settled, Spent::plus)
     }
 
-    /// As [`Self::charged`], without some of the open jobs where what they release later costs as much as a job of its own:
-    /// in Gaussian differential privacy, and where units pay for one of two parts. The dearer part of a job may be another
-    /// one by then, and the difference of the two bounds neither.
+    /// Like [`Self::charged`], but omits the given open jobs wherever their later releases cost as much as a separate
+    /// job. That applies in Gaussian differential privacy, and where each privacy unit pays for only one of a job's two
+    /// parts: the more expensive part may change later, and the difference of the two totals bounds neither part.
     pub(super) fn charged_without(&self, jobs: &BTreeSet<String>) -> Spent {
         let sum = |counts: &dyn Fn(&String, &Reservation) -> bool| {
             let open = self.open.iter().filter(|(job, open)| counts(job, open));
@@ -78,25 +78,25 @@ impl DatasetBook {
         }
     }
 
-    /// What jobs take of delta besides their noise, the open ones included.
+    /// Returns the delta that open and closed jobs consume apart from their noise.
     pub fn delta_terms(&self) -> DeltaCost {
         let open = self.open.values().filter_map(|r| r.grant.as_ref());
         open.fold(self.settled_delta, |sum, grant| sum.plus(&grant.delta))
     }
 
-    /// As [`Self::delta_terms`], without some of the open jobs.
+    /// Like [`Self::delta_terms`], but omits the given open jobs.
     pub(super) fn delta_terms_without(&self, jobs: &BTreeSet<String>) -> DeltaCost {
         let open = self.open.iter().filter(|(job, _)| !jobs.contains(*job));
         let open = open.filter_map(|(_, reservation)| reservation.grant.as_ref());
         open.fold(self.settled_delta, |sum, grant| sum.plus(&grant.delta))
     }
 
-    /// Whether anything counts as spent for good.
+    /// Returns whether anything has been charged.
     pub(super) fn has_spent(&self) -> bool {
         self.charged() != Spent::default()
     }
 
-    /// Spent and left, in epsilon.
+    /// Returns the spent and remaining epsilon.
     pub fn status(&self) -> BudgetStatus {
         BudgetStatus {
             unprotected: !self.unprotected.is_empty(),
@@ -122,7 +122,7 @@ impl DatasetBook {
         Ok(())
     }
 
-    /// Whether a job with a grant could be opened, and which count has room for it.
+    /// Checks that a job could be opened with this grant, and returns the accounting method under which it fits.
     pub(super) fn check(&self, dataset: &str, job: &str, g: &Grant) -> Result<Count, BookError> {
         self.check_new(job)?;
         if !g.is_valid() {
@@ -141,22 +141,23 @@ impl DatasetBook {
         Ok(count)
     }
 
-    /// Lets the Gaussian count be used up: it holds only where it held everything.
+    /// Marks the Gaussian accounting as exhausted, because it is valid only while it covers all spending.
     fn end_first_count(&mut self) {
         if self.limit.gaussian.is_some() {
             self.settled.gaussian = self.settled.gaussian.max(UNPRICED);
         }
     }
 
-    /// Whether the Gaussian count holds all that runs, with one more release. What was reserved may be more than a
-    /// limit that was lowered since, or that another book has filled: then a job that runs alone may go on until what
-    /// it has charged is as much, and several may not, since they would take from each other.
+    /// Returns whether Gaussian accounting covers all open jobs with one more release. Reservations may exceed a limit
+    /// that was lowered later, or that absorbed spending has consumed. A single open job may then continue until its
+    /// charges reach the limit. Several may not, because they would compete for the remainder.
     fn first_count_holds(&self, more: Spent) -> bool {
         let all = if self.open.len() > 1 { self.committed() } else { self.charged().plus(more) };
         self.limit.terms().covers(&all, Count::Gaussian)
     }
 
-    /// Opens a job as version 0.1 did: numbers of two kinds, whose prices come with the charges.
+    /// Opens a job as version 0.1 did: with attempt counts for two kinds of release, whose prices are given by the
+    /// charges.
     pub(super) fn reserve_v1(
         &mut self,
         dataset: &str,
@@ -194,7 +195,7 @@ impl DatasetBook {
         Ok(())
     }
 
-    /// Refuses one more release of a job that no count has room for any more.
+    /// Rejects a further release if it fits under neither accounting method.
     pub(super) fn check_charge(
         &self,
         dataset: &str,
@@ -208,7 +209,7 @@ impl DatasetBook {
         if rdp == 0.0 || covered { Ok(()) } else { Err(self.exhausted(dataset, more)) }
     }
 
-    /// Marks a paid attempt as gone; whether that is news.
+    /// Marks a charged attempt as sent. Fails if it is not charged with this payload or is already marked.
     pub(super) fn sent(
         &mut self,
         job: &str,
@@ -233,7 +234,7 @@ impl DatasetBook {
         self.settled = self.settled.plus(over.charged());
         self.paid.insert(job.to_owned(), over.charged().gaussian);
         over.under.iter().for_each(|key| self.settle_study(key, over.charged()));
-        // Masks and samplers were at work from the first release on.
+        // The delta terms of masks and samplers apply from the first release.
         if let Some(grant) = over.grant.filter(|_| !over.attempts.is_empty()) {
             self.settled_delta = self.settled_delta.plus(&grant.delta);
         }
@@ -241,7 +242,7 @@ impl DatasetBook {
         Ok(())
     }
 
-    /// What another book has spent counts here, also beyond the limit: then nothing more fits.
+    /// Adds another ledger's spending, even if it exceeds the limit. No further job fits in that case.
     pub(super) fn absorb(
         &mut self,
         spent: Spent,
@@ -258,7 +259,7 @@ impl DatasetBook {
         *paid = round_up(*paid + spent.gaussian);
     }
 
-    /// Lowers the limit for good.
+    /// Permanently lowers the limit.
     pub(super) fn tighten(&mut self, epsilon: f64) -> Result<(), BookError> {
         self.limit = self.limit.tightened(epsilon).ok_or(BookError::NotTighter {
             limit: self.limit.epsilon,
@@ -267,7 +268,7 @@ impl DatasetBook {
         Ok(())
     }
 
-    /// Everything that is not charged counts as charged.
+    /// Treats the entire remaining budget as charged.
     pub(super) fn write_off(&mut self) {
         self.written_off = true;
         self.settled = self.committed().max(self.everything());
@@ -278,7 +279,7 @@ impl DatasetBook {
         }
     }
 
-    /// An amount after which nothing is left.
+    /// Returns an amount that exhausts the budget.
     pub(super) fn everything(&self) -> Spent {
         Spent { rdp: self.limit.rdp.max(f64::MIN_POSITIVE), gaussian: UNPRICED }
     }

@@ -1,31 +1,33 @@
-//! When a job that does not fit would fit: with how many rounds, or with how much noise.
+//! Suggests a number of rounds or a noise multiplier with which a job would fit the remaining budget.
 //!
-//! Searches over public parameters only, by asking a few times how much another job would take. Knows no account.
+//! The search uses only public parameters and prices a few variants of the job. It is independent of the accounts.
 
 use tributary_dp::{Release, ReleaseParameters};
 
 use super::grant::{JobCost, PlannedReleases};
 
-/// Noise beyond which nobody would train.
+/// Upper limit of the search, beyond any useful noise multiplier.
 const MOST_NOISE: f64 = 1e6;
 
-/// How often a search is halved. Each question may take some milliseconds.
+/// Number of bisection steps. Each step may take a few milliseconds.
 const ROUNDS: usize = 7;
 const NOISE: usize = 5;
 
-/// What would fit.
+/// Settings with which a job would fit the budget.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Advice {
-    /// Training rounds at the planned noise, with these spare attempts: nearly the most that fit.
+    /// Approximately the maximum number of training rounds that fit at the planned noise, and the number of spare
+    /// attempts.
     pub rounds: Option<(u32, u32)>,
-    /// The planned noise multiplier of training or of the question, if it is known.
+    /// The planned noise multiplier of training or of the query, if it is known.
     pub planned_noise: Option<f64>,
-    /// A noise multiplier at the planned number of rounds: nearly the least that fits.
+    /// Approximately the minimum noise multiplier that fits at the planned number of rounds.
     pub noise_multiplier: Option<f64>,
 }
 
 impl Advice {
-    /// For a job that does not fit. `part` says how much of what is left another one would take.
+    /// Finds settings for a job that does not fit. `budget_fraction` returns the fraction of the remaining budget that
+    /// a variant of the job would use.
     pub(super) fn find(cost: &JobCost, part: impl Fn(&JobCost) -> f64) -> Self {
         let main = cost.main().and_then(|kind| Some((kind, cost.releases.get(&kind)?)));
         let Some((kind, planned)) = main else { return Self::default() };
@@ -40,7 +42,7 @@ impl Advice {
         if cost.releases.len() > 1 && with(None) >= 1.0 {
             return Self::default();
         }
-        // A question has one round.
+        // A query has one round.
         let releases = if kind.trains() { fewer(planned, with) } else { None };
         let rounds = releases.and_then(|count| count.checked_sub(planned.spare));
         Self {
@@ -51,7 +53,7 @@ impl Advice {
     }
 }
 
-/// Main releases that fit.
+/// Returns a number of main releases that fits the budget.
 fn fewer(planned: &PlannedReleases, part: impl Fn(Option<PlannedReleases>) -> f64) -> Option<u32> {
     let (mut low, mut high) = (0, planned.count);
     for _ in 0..ROUNDS {
@@ -65,7 +67,7 @@ fn fewer(planned: &PlannedReleases, part: impl Fn(Option<PlannedReleases>) -> f6
     (low > 0).then_some(low)
 }
 
-/// A noise multiplier, in thousandths, at which all planned releases fit.
+/// Returns a noise multiplier, rounded up to thousandths, at which all planned releases fit.
 fn noise(planned: &PlannedReleases, part: impl Fn(Option<PlannedReleases>) -> f64) -> Option<f64> {
     let parameters = planned.parameters.as_ref()?;
     let part = |noise_multiplier: f64| {
@@ -78,12 +80,12 @@ fn noise(planned: &PlannedReleases, part: impl Fn(Option<PlannedReleases>) -> f6
     let thousandths = |z: f64| (z * 1000.0).ceil() / 1000.0;
     let (mut low, mut high) = (parameters.noise_multiplier, parameters.noise_multiplier);
     loop {
-        // Where the noise does not fit into the lanes any more there is no answer.
+        // There is no solution once the noise overflows the lanes.
         let taken = part(high)?;
         if taken <= 1.0 {
             break;
         }
-        // What releases cost falls at least about like the square of the noise.
+        // The cost falls roughly with the square of the noise, or faster.
         (low, high) = (high, thousandths(high * taken.clamp(1.2, 100.0).sqrt()));
         if high > MOST_NOISE {
             return None;
@@ -106,13 +108,12 @@ impl std::fmt::Display for Advice {
         });
         let noise = self
             .noise_multiplier
-            .map(|z| format!("with a noise_multiplier of {z} for as many rounds as it has"));
+            .map(|z| format!("with a noise_multiplier of {z} for the planned rounds"));
         match (rounds, noise) {
             (Some(rounds), Some(noise)) => write!(f, "It would fit {rounds}, or {noise}"),
             (Some(one), None) | (None, Some(one)) => write!(f, "It would fit {one}"),
             (None, None) => f.write_str(
-                "No number of rounds and no noise of training makes it fit any more; the limit is \
-                 for good",
+                "No number of rounds and no training noise would make it fit; the limit is permanent",
             ),
         }
     }

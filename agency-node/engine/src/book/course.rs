@@ -1,5 +1,4 @@
-//! How accounts came to where they are: day by day, and what each job has of them. For people alone; nothing is decided
-//! by it.
+//! The spending history of accounts, by day and by job. It is only displayed; no decision depends on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,34 +10,34 @@ use tributary_ledger::Entry;
 use super::account::DatasetBook;
 use super::{Book, BookError};
 
-/// How an account stood at the end of a day.
+/// An account's balance at the end of a day.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Day {
     /// The day, in UTC.
     pub date: Date,
-    /// Epsilon of what was charged.
+    /// Epsilon of the charges.
     pub spent: f64,
-    /// Epsilon of what was charged and reserved.
+    /// Epsilon of the charges and reservations.
     pub committed: f64,
 }
 
-/// What one job has of an account.
+/// One job's spending from an account.
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobPart {
-    /// Its hash, hex; of what another book has spent, a few words.
+    /// The job's hash in hex, or a short label for spending absorbed from another ledger.
     pub job: String,
-    /// When it was charged last.
+    /// Time of the job's latest charge.
     pub last: Option<OffsetDateTime>,
-    /// Whether it may charge more.
+    /// Whether the job is still open and may incur more charges.
     pub is_open: bool,
-    /// Epsilon that it would come to if it had been the only one. These do not add up.
+    /// The job's epsilon if it had been the only job. These values are not additive.
     pub epsilon: f64,
-    /// The part of the limit that it has charged. These add up, roughly.
+    /// The fraction of the limit that the job has charged. These values are approximately additive.
     pub share: f64,
 }
 
 impl Book {
-    /// The days on which each account changed, by the dataset that it was opened for.
+    /// Returns each account's balance for the days on which it changed, keyed by account name.
     ///
     /// # Errors
     /// As [`Book::replay`].
@@ -66,7 +65,7 @@ impl Book {
 }
 
 impl DatasetBook {
-    /// What each job has of this account, the one that was charged last first.
+    /// Returns each job's spending from this account, most recently charged first.
     pub fn by_job(&self) -> Vec<JobPart> {
         let charged = self.history.iter().map(|charge| charge.job.as_str());
         let jobs: BTreeSet<&str> = charged.chain(self.open.keys().map(String::as_str)).collect();

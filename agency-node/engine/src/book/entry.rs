@@ -1,4 +1,4 @@
-//! What the book's entries say. Public parameters only: a withdrawal leaks nothing.
+//! The entries of the budget ledger. They contain only public parameters, so a withdrawal leaks nothing.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use tributary_ledger::Head;
 use super::grant::{DeltaCost, Grant};
 use super::limits::BudgetLimit;
 
-/// One entry. Books live for years: a kind of entry that was ever written is read for good.
+/// A budget ledger entry. Ledgers are kept for years, so every kind that was ever written must stay readable.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "entry", rename_all = "snake_case", deny_unknown_fields)]
 pub enum BookEntry {
@@ -20,15 +20,15 @@ pub enum BookEntry {
         /// Its terms.
         limit: BudgetLimit,
     },
-    /// An account's limit is lower from here on. It is never raised.
+    /// An account's limit is lowered. It is never raised.
     Tightened {
         /// The dataset.
         dataset: String,
         /// The new limit.
         epsilon: f64,
     },
-    /// What another book of this agency has spent on a dataset counts here, too: of a copy of this directory that ran
-    /// beside it, or of an earlier enrolment.
+    /// Spending is absorbed from another ledger of this agency: that of a concurrently running copy of the node
+    /// directory, or of an earlier enrolment.
     Absorbed {
         /// The dataset.
         dataset: String,
@@ -37,39 +37,39 @@ pub enum BookEntry {
         /// `mu^2` of Gaussian differential privacy. Absent where this account does not count it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         gaussian: Option<f64>,
-        /// What its jobs deducted from delta besides their noise.
+        /// The delta that the other ledger's jobs consumed apart from their noise.
         delta: DeltaCost,
-        /// Its jobs without differential privacy.
+        /// The other ledger's jobs without differential privacy.
         unprotected: Vec<String>,
-        /// Where the other book ended.
+        /// The head of the other ledger.
         until: Head,
-        /// What of it jobs have committed that name a study or a project, by its key.
+        /// The part committed by the jobs of each study or project, by its key.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         studies: BTreeMap<String, StudyCost>,
     },
-    /// A dataset pays from the account of another: the same people may be in both.
+    /// A dataset shares another dataset's account, because both may contain the same people.
     Shared {
         /// The dataset.
         dataset: String,
-        /// The dataset whose account it is.
+        /// The dataset that owns the account.
         with: String,
     },
-    /// Two accounts are one from here on: the same people turned out to be in both.
+    /// Two accounts are merged, because they turned out to cover the same people.
     Joined {
-        /// A dataset of the one that goes.
+        /// A dataset of the account that is removed.
         dataset: String,
-        /// A dataset of the one that stays, with what both have spent.
+        /// A dataset of the remaining account, which takes over the spending of both.
         with: String,
-        /// The terms from here on.
+        /// The terms of the merged account.
         limit: BudgetLimit,
     },
-    /// A job may spend this much.
+    /// Budget is reserved for a job.
     Granted {
         /// The dataset.
         dataset: String,
         /// The job's hash, hex.
         job: String,
-        /// On which terms.
+        /// The terms of the reservation.
         grant: Grant,
         /// The study that it names, by its hash, hex.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -78,7 +78,7 @@ pub enum BookEntry {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         project: Option<String>,
     },
-    /// A job may spend this much. Version 0.1 wrote these; now there are grants.
+    /// A reservation as version 0.1 wrote it. Later versions write `Granted`.
     Reserved {
         /// The dataset.
         dataset: String,
@@ -91,25 +91,25 @@ pub enum BookEntry {
         /// Training attempts that this pays for.
         training: u32,
     },
-    /// A job without differential privacy (mode `none`) was accepted: exact sums may leave, and no
-    /// epsilon bounds what the dataset has given away from here on.
+    /// A job without differential privacy (mode `none`) was accepted. Exact sums may be released, so no epsilon bounds
+    /// the dataset's privacy loss after this entry.
     Unprotected {
         /// The dataset.
         dataset: String,
         /// The job's hash, hex.
         job: String,
     },
-    /// An attempt is paid for. Durable before its first byte leaves.
+    /// An attempt is charged. The entry is durable before the attempt's first byte is sent.
     Charged {
         /// The dataset.
         dataset: String,
         /// Renyi divergence at the account's order; 0 in mode `none`.
         rdp: f64,
-        /// Which attempt.
+        /// The charged attempt.
         charge: ChargeEntry,
     },
-    /// A paid attempt has left in full. Where this is missing (a crash, a cut) the attempt is paid
-    /// for all the same.
+    /// A charged attempt was sent completely. If this entry is missing after a crash or disconnection, the charge still
+    /// stands.
     Sent {
         /// The dataset.
         dataset: String,
@@ -122,7 +122,7 @@ pub enum BookEntry {
         /// Hash of the masked vector, hex, as it was charged.
         payload: String,
     },
-    /// A job is over, for good; what it did not use is free again.
+    /// A job has ended permanently, and its unused reservation is freed.
     Closed {
         /// The dataset.
         dataset: String,
@@ -136,15 +136,15 @@ pub enum BookEntry {
         /// The job's hash, hex.
         job: String,
     },
-    /// Newer entries of this book are lost for good: every account counts as spent in full, for
-    /// nobody knows what the lost entries charged.
+    /// Newer entries of this ledger are permanently lost. Their charges are unknown, so every account is treated as
+    /// fully spent.
     WrittenOff {
-        /// The newest head that is known of the lost entries.
+        /// The latest known head of the lost entries.
         lost: Head,
     },
 }
 
-/// The attempt that is paid for.
+/// Identifies a charged attempt.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChargeEntry {
@@ -154,10 +154,10 @@ pub struct ChargeEntry {
     pub round: u32,
     /// Attempt.
     pub attempt: u16,
-    /// What is released. (Named `operation` in books of version 0.1.)
+    /// The kind of release. Named `operation` in ledgers of version 0.1.
     #[serde(alias = "operation")]
     pub kind: Operation,
-    /// Hash of the round's parameters (mechanism, noise, thresholds), hex. Empty in books of
+    /// Hash of the round's parameters (mechanism, noise, thresholds), hex. Empty in ledgers of
     /// version 0.1, whose context covers it.
     #[serde(default)]
     pub params: String,
@@ -165,8 +165,8 @@ pub struct ChargeEntry {
     pub ctx: String,
     /// Hash of the masked vector, hex. Never of the vector itself.
     pub payload: String,
-    /// In mode `none` a keyed name of the vector, by which a repeated round is known to have the same one. Empty
-    /// in others, and in jobs of the first version of the manifest.
+    /// In mode `none`, a keyed digest of the vector, used to check that a repeated round sends the same vector. Empty
+    /// in other modes and in jobs of manifest version 1.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub vector: String,
     /// Whether the attempt is an empty one: its vector is all zeros, so it costs nothing and uses no reserved release.
@@ -175,7 +175,7 @@ pub struct ChargeEntry {
 }
 
 impl BookEntry {
-    /// Kind in the record.
+    /// Returns the kind under which the entry is stored.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Registered { .. } => "budget-registered",
@@ -194,27 +194,27 @@ impl BookEntry {
         }
     }
 
-    /// As the body of a record entry.
+    /// Serialises the entry as the body of a hash chain entry.
     pub(super) fn to_body(&self) -> Result<serde_json::Value, serde_json::Error> {
         serde_json::to_value(self)
     }
 
-    /// From the body of a record entry.
+    /// Parses the body of a hash chain entry.
     ///
     /// # Errors
-    /// What does not fit, in words.
+    /// Fails if the body is not a valid budget ledger entry.
     pub fn from_body(body: &serde_json::Value) -> Result<Self, serde_json::Error> {
         serde_json::from_value(body.clone())
     }
 }
 
-/// Kind of a charge in the record.
+/// Entry kind of a charge.
 pub const CHARGED: &str = "budget-charged";
 
-/// Kind of the entry that an attempt has left in full.
+/// Entry kind that marks an attempt as completely sent.
 pub const SENT: &str = "budget-sent";
 
-/// What jobs of one study have committed in another book.
+/// The budget that one study's jobs have committed in another ledger.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StudyCost {

@@ -1,26 +1,26 @@
-//! Why the book refuses, in sentences for the agency's own log.
+//! Errors of the budget ledger, with messages for the agency's own log.
 //!
-//! None of them is sent: what is left of a budget is the agency's business.
+//! These messages are never sent, because the remaining budget is confidential to the agency.
 
 use super::advice::Advice;
 use super::unit::ProtectedUnit;
 
-/// Why the book refuses.
+/// An operation that the budget ledger rejects.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum BookError {
-    /// Not registered.
+    /// The dataset has no budget.
     #[error("dataset {0} has no budget; register it with `agency-node dataset add`")]
     UnknownDataset(String),
-    /// Registered before with other terms.
-    #[error("dataset {0} has a budget already; its unit, delta and limit stay as registered")]
+    /// The dataset already has a budget.
+    #[error("dataset {0} already has a budget; its unit, delta and limit stay as registered")]
     AlreadyRegistered(String),
     /// The limit would be exceeded.
     #[error("{0}")]
     Exhausted(Box<Exhausted>),
-    /// The part of delta that is kept for what is not noise would be exceeded.
+    /// The part of delta that is reserved for terms other than noise would be exceeded.
     #[error(
-        "dataset {dataset}: {jobs} jobs have used up the part of delta {delta:e} that is kept for \
-         masking, sampler and cryptography. What a job takes of it grows with the limit: a lower one makes room \
+        "dataset {dataset}: {jobs} jobs have used up the part of delta {delta:e} that is reserved for masking, \
+         sampling and cryptography. A job's share of it grows with the epsilon limit, so a lower limit makes room \
          again (`agency-node budget tighten`)"
     )]
     DeltaExhausted {
@@ -28,19 +28,19 @@ pub enum BookError {
         dataset: String,
         /// Its delta.
         delta: f64,
-        /// Jobs that are over.
+        /// Number of closed jobs.
         jobs: usize,
     },
-    /// Another book whose account counts in another way.
+    /// The account in the other ledger has incompatible accounting terms.
     #[error(
-        "dataset {0} was registered there with other terms, so its amounts cannot be added here: register it with the same \
-         --epsilon-limit, --delta and --unit. If it shares a budget there, let it share that one here, too \
-         (`agency-node dataset share-budget`)"
+        "dataset {0} was registered in the other ledger with other terms, so its amounts cannot be added here: \
+         register it with the same --epsilon-limit, --delta and --unit. If it shares a budget there, let it share \
+         that one here, too (`agency-node dataset share-budget`)"
     )]
     OtherTerms(String),
-    /// A new limit that is none, or leaves nothing.
+    /// The new limit is not lower, or leaves nothing to spend.
     #[error(
-        "the limit is {limit}: a new one must be lower, and above {least:.3}, where nothing is left to spend"
+        "the limit is {limit}: a new one must be lower, and above {least:.3}, at which nothing is left to spend"
     )]
     NotTighter {
         /// The limit.
@@ -48,10 +48,10 @@ pub enum BookError {
         /// Epsilon of the smallest release.
         least: f64,
     },
-    /// A job protects another unit than the account promises.
+    /// The job's privacy unit differs from the account's.
     #[error(
-        "dataset {dataset}: its budget is kept per {registered}, and this job protects per {job}: \
-         neither says what it costs the other; it needs a mode that protects a {registered}"
+        "dataset {dataset}: its budget is kept per {registered}, and this job protects per {job}: costs cannot be \
+         converted between privacy units; it needs a mode that protects a {registered}"
     )]
     OtherUnit {
         /// The dataset.
@@ -69,7 +69,7 @@ pub enum BookError {
     InUse(String),
     /// A second charge for one attempt, or for one round of a job without noise.
     #[error(
-        "job {job}: round {round}, attempt {attempt}: this node has already uploaded there, or another \
+        "job {job}: round {round}, attempt {attempt}: this node has already uploaded in that attempt, or a different \
          vector in that round"
     )]
     AlreadyCharged {
@@ -80,8 +80,8 @@ pub enum BookError {
         /// The attempt that is refused.
         attempt: u16,
     },
-    /// Something is said to have left that was not paid for, or has left before.
-    #[error("job {job}: round {round}, attempt {attempt}: nothing that is paid for waits there")]
+    /// An attempt cannot be marked as sent, because it is not charged or is already marked.
+    #[error("job {job}: round {round}, attempt {attempt}: no charged, unsent attempt matches")]
     NotCharged {
         /// The job's hash, hex.
         job: String,
@@ -91,26 +91,26 @@ pub enum BookError {
         attempt: u16,
     },
     /// A second reservation for one job.
-    #[error("job {0} has a reservation already")]
+    #[error("job {0} already has a reservation")]
     AlreadyReserved(String),
-    /// A job that is over.
+    /// The job has already ended.
     #[error("job {0} has ended here before; it has to be submitted again as a new job")]
     Ended(String),
-    /// Two accounts that cannot become one.
+    /// Two accounts cannot be merged.
     #[error(transparent)]
     NotJoined(#[from] NotJoined),
-    /// A cost that cannot be.
-    #[error("a cost must be finite, positive with noise and zero without, and as it was granted")]
+    /// The cost is invalid.
+    #[error("a cost must be finite, positive with noise and zero without, and equal to the granted cost")]
     BadCost,
-    /// The stored book does not hang together.
+    /// The stored ledger is inconsistent.
     #[error(
-        "the budget book is damaged at entry {at}: {problem}; nothing will be released until it \
-         is restored from a backup"
+        "the budget ledger is damaged at entry {at}: {problem}; nothing will be released until it is restored from a \
+         backup"
     )]
     Damaged {
-        /// Position.
+        /// Index of the entry.
         at: u64,
-        /// What is wrong.
+        /// Description of the problem.
         problem: String,
     },
 }
@@ -130,7 +130,7 @@ pub struct Exhausted {
     pub limit: f64,
     /// The account's delta.
     pub delta: f64,
-    /// What would fit; `None` if nobody asked.
+    /// Settings that would fit, or `None` if they were not computed.
     pub advice: Option<Advice>,
 }
 
@@ -158,15 +158,15 @@ impl std::fmt::Display for Exhausted {
     }
 }
 
-/// Why two accounts stay apart.
+/// The reason why two accounts cannot be merged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotJoined {
-    /// There is one account.
-    #[error("datasets {0} and {1} pay from one budget already")]
+    /// The datasets already share an account.
+    #[error("datasets {0} and {1} already share one budget")]
     One(String, String),
-    /// A job may still charge to one of them.
+    /// One of the accounts has an open job.
     #[error(
-        "job {job} is in progress on the budget of {dataset}: wait until it is over, or end it here (`agency-node job \
+        "job {job} is in progress on the budget of {dataset}: wait until it ends, or end it here (`agency-node job \
          abandon`)"
     )]
     InJob {
@@ -175,13 +175,13 @@ pub enum NotJoined {
         /// The job's hash, hex.
         job: String,
     },
-    /// They hide the presence of different things.
+    /// The accounts have different privacy units.
     #[error(
-        "one budget is kept per {0}, the other per {1}, and neither says what it costs the other: they cannot become \
-         one. Retire one of the datasets (`agency-node dataset retire`)"
+        "one budget is kept per {0}, the other per {1}, and costs cannot be converted between these units: the \
+         budgets cannot be merged. Retire one of the datasets (`agency-node dataset retire`)"
     )]
     Units(ProtectedUnit, ProtectedUnit),
-    /// An entry whose terms promise less than an account did.
+    /// The entry's terms are weaker than those of one of the accounts.
     #[error("the joint terms are looser than those of one of the budgets")]
     Looser,
 }

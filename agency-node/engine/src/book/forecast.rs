@@ -1,6 +1,6 @@
-//! What a job would do to an account or has done to it, and how often it would fit: questions that change nothing.
+//! Read-only forecasts of a job's effect on an account, and of how many times it would fit.
 //!
-//! By the same grants and checks as a reservation. Makes no entry.
+//! Forecasts use the same grants and checks as a reservation, but write no entry.
 
 use time::OffsetDateTime;
 use tributary_dp::account::{Spent, UNPRICED};
@@ -10,7 +10,7 @@ use super::grant::{DeltaCost, JobCost};
 use super::{Advice, Book, BookError, Year, unknown};
 
 impl Book {
-    /// Whether a reservation would be made, without making it: for a job that has yet to be approved.
+    /// Checks that a reservation would succeed without making it, for a job that still needs approval.
     ///
     /// # Errors
     /// As [`Book::reserve`].
@@ -23,7 +23,7 @@ impl Book {
         }
     }
 
-    /// An exhausted budget with what would fit.
+    /// Adds settings that would fit to a budget exhaustion error.
     pub(super) fn with_advice(&self, dataset: &str, cost: &JobCost, error: BookError) -> BookError {
         match (error, self.account(dataset)) {
             (BookError::Exhausted(mut exhausted), Some(account)) => {
@@ -34,9 +34,8 @@ impl Book {
         }
     }
 
-    /// What a dataset's account has spent in the 365 days up to `now`, with what open jobs may still
-    /// charge, and what it would be with one more job. `None` without an account, or for a cost that
-    /// cannot be.
+    /// Returns an account's spending in the 365 days up to `now`, including open reservations, with and without one
+    /// more job. Returns `None` if there is no account or the cost is invalid.
     pub fn year(
         &self,
         dataset: &str,
@@ -59,7 +58,7 @@ impl Book {
         })
     }
 
-    /// Epsilon of a year with a job that has no part of it yet; `None` for one that has, or has had.
+    /// Returns the yearly epsilon including a new job, or `None` if the job is already open or closed.
     pub fn year_with_new(
         &self,
         dataset: &str,
@@ -73,8 +72,8 @@ impl Book {
         Some(year.would_be)
     }
 
-    /// Epsilon that a dataset's account would have committed with one more job; the same as now for a
-    /// job that is open. `None` without an account, or for a cost that cannot be.
+    /// Returns the epsilon that an account would have committed with one more job, which is unchanged if the job is
+    /// already open. Returns `None` if there is no account or the cost is invalid.
     pub fn after(&self, dataset: &str, job: &str, cost: &JobCost) -> Option<f64> {
         let account = self.account(dataset)?;
         match account.open.contains_key(job) {
@@ -83,14 +82,14 @@ impl Book {
         }
     }
 
-    /// The share of a dataset's whole budget that a job may take. `None` without an account, or for a cost that
-    /// cannot be.
+    /// Returns the fraction of a dataset's total budget that a job may use, or `None` if there is no account or the
+    /// cost is invalid.
     pub fn share_of_budget(&self, dataset: &str, cost: &JobCost) -> Option<f64> {
         Some(self.account(dataset)?.part_of_all(cost)).filter(|share| share.is_finite())
     }
 
-    /// What the newest charge of a job cost, and epsilon that its account has spent with it; `None`
-    /// where no number says it.
+    /// Returns the Renyi cost of a job's latest charge and the account's spent epsilon. The epsilon is `None` if the
+    /// privacy loss is unbounded.
     pub fn spent_with(&self, dataset: &str, job: &str) -> Option<(f64, Option<f64>)> {
         let account = self.account(dataset)?;
         let status = account.status();
@@ -105,30 +104,30 @@ impl DatasetBook {
         cost.grant(&self.limit).is_some_and(|grant| self.check("", "", &grant).is_ok())
     }
 
-    /// Epsilon that would be committed with one more job; `None` for a cost that cannot be.
+    /// Returns the epsilon that would be committed with one more job, or `None` if the cost is invalid.
     pub fn epsilon_with(&self, cost: &JobCost) -> Option<f64> {
         let more = cost.grant(&self.limit)?.reserved();
         Some(self.limit.epsilon_at(&self.committed().plus(more)))
     }
 
-    /// The part of what is left that a job would take, above 1 if it does not fit.
+    /// Returns the fraction of the remaining budget that a job would use. It exceeds 1 if the job does not fit.
     pub fn part_of_rest(&self, cost: &JobCost) -> f64 {
         self.part(cost, &self.committed())
     }
 
-    /// The part of the whole limit that a job takes, by a count that is not used up.
+    /// Returns the fraction of the total limit that a job uses, under an accounting method that is not exhausted.
     pub fn part_of_all(&self, cost: &JobCost) -> f64 {
         self.part(cost, &self.nothing())
     }
 
-    /// An account that has spent nothing, but for a count that is used up.
+    /// Returns zero spending, except that exhausted Gaussian accounting stays exhausted.
     pub(super) fn nothing(&self) -> Spent {
         let limit = self.limit.gaussian;
         let ended = limit.is_some_and(|limit| self.settled.gaussian > limit.mu_squared);
         Spent { rdp: 0.0, gaussian: if ended { UNPRICED } else { 0.0 } }
     }
 
-    /// How often a job fits, one after the other.
+    /// Returns how many consecutive runs of a job fit the remaining budget.
     pub fn repeats(&self, cost: &JobCost) -> u32 {
         let jobs =
             if self.fits(cost) { (1.0 / self.part_of_rest(cost)).max(1.0) as u32 } else { 0 };
@@ -146,7 +145,7 @@ impl DatasetBook {
     }
 }
 
-/// The largest number up to `most` that fits; 0 if not even 1 does.
+/// Returns the largest number up to `max` that fits, or 0 if 1 does not fit.
 pub fn largest(most: u32, fits: impl Fn(u32) -> bool) -> u32 {
     let (mut low, mut high) = (0, most);
     while low < high {

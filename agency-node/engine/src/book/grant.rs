@@ -1,7 +1,7 @@
-//! What a job may cost, and what it is granted: kinds of releases, how many of each, and what they cost as the
-//! account counts.
+//! A job's maximum privacy cost and the grant that an account makes for it: the kinds of release, their numbers, and
+//! their prices under the account's terms.
 //!
-//! Knows plans by their public numbers; no account and no entry.
+//! This module uses only the public numbers of a plan. It is independent of accounts and ledger entries.
 
 use std::collections::BTreeMap;
 
@@ -30,51 +30,51 @@ pub enum PlanKind {
     Adaptive,
 }
 
-/// What a job deducts from delta besides its noise.
+/// The delta that a job consumes apart from its noise.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeltaCost {
-    /// Probabilities of failure: of masking, and beta of a probabilistic sensitivity bound.
+    /// Failure probabilities: that of masking, and the beta of a probabilistic sensitivity bound.
     pub additive: f64,
-    /// Distance between real and ideal laws: total variation of the sampler over all releases, and
-    /// the cryptographic advantage. Paid `1 + e^epsilon` times.
+    /// Statistical distance between the real and ideal distributions: the sampler's total variation distance over all
+    /// releases, plus the cryptographic advantage. It is multiplied by `1 + e^epsilon`.
     pub distance: f64,
 }
 
 /// Releases of one kind that a job plans.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PlannedReleases {
-    /// Renyi curve of one release; for an adaptive plan, of the dearest.
+    /// Renyi curve of one release. For an adaptive plan, this is the most expensive release.
     pub curve: RdpCurve,
-    /// What the loss of one release follows from; `None` for an adaptive plan.
+    /// The noise and sampling that determine one release's privacy loss. `None` for an adaptive plan.
     pub noise: Option<SampledNoise>,
-    /// How many there are at most, every repeated attempt included.
+    /// Maximum number of releases, including all repeated attempts.
     pub count: u32,
     /// How many of them are spare attempts.
     pub spare: u32,
-    /// What the curve follows from, to say which noise would fit.
+    /// The parameters of the curve, used to suggest a noise multiplier that would fit.
     pub parameters: Option<ReleaseParameters>,
-    /// Which units they are about.
+    /// The subset of privacy units that the releases use.
     pub part: Part,
 }
 
-/// What a job may cost at most.
+/// The maximum privacy cost of a job.
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobCost {
     /// The whole cost of an adaptive plan; `None` for a static one, whose cost is the sum of its
     /// releases.
     pub adaptive: Option<RdpCurve>,
-    /// Whose presence the job hides.
+    /// The privacy unit that the job protects.
     pub unit: ProtectedUnit,
-    /// Its releases.
+    /// The planned releases, by kind.
     pub releases: BTreeMap<Operation, PlannedReleases>,
     /// Deductions from delta.
     pub delta: DeltaCost,
-    /// The job's own statement, at the best order of its curve; for a static plan only.
+    /// The guarantee in the job's privacy statement, at the best Renyi order. Static plans only.
     pub stated: Option<Stated>,
 }
 
-/// An (epsilon, delta) statement.
+/// An (epsilon, delta) guarantee.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Stated {
@@ -82,46 +82,48 @@ pub struct Stated {
     pub epsilon: f64,
     /// Delta.
     pub delta: f64,
-    /// The order at which it was found.
+    /// The Renyi order that gives this epsilon.
     pub order: u32,
 }
 
-/// Releases of one kind that are granted.
+/// The part of a grant for one kind of release.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Line {
-    /// How many.
+    /// Number of releases.
     pub releases: u32,
-    /// What one costs at the account's order: exactly (static) or at most (adaptive).
+    /// Cost of one release at the account's Renyi order: exact for a static plan, and an upper bound for an adaptive
+    /// one.
     pub each: f64,
-    /// What they cost in Gaussian differential privacy. Absent where the account does not count it.
+    /// Price in Gaussian differential privacy. Absent if the account has no Gaussian accounting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gaussian: Option<Price>,
-    /// Which units they are about: of those apart a job costs the dearer part.
+    /// The subset of privacy units that the releases use. Of two disjoint subsets, a job pays for the more expensive
+    /// one.
     #[serde(default, skip_serializing_if = "Part::is_all")]
     pub part: Part,
 }
 
-/// What an account grants a job.
+/// The releases and prices that an account grants to a job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Grant {
     /// How its releases are priced.
     pub plan: PlanKind,
-    /// Whose presence the job hides.
+    /// The privacy unit that the job protects.
     pub unit: ProtectedUnit,
-    /// Renyi divergence in all, at the account's order.
+    /// Total Renyi divergence, at the account's order.
     pub rdp: f64,
-    /// By kind.
+    /// The granted releases, by kind.
     pub lines: BTreeMap<Operation, Line>,
     /// Deductions from delta.
     pub delta: DeltaCost,
-    /// What the job alone comes to, for comparison with its privacy statement.
+    /// The guarantee of this job alone, for comparison with its privacy statement.
     pub stated: Option<Stated>,
 }
 
 impl DeltaCost {
-    /// Of a job of which nothing more is known: masking and cryptography.
+    /// The default for a job without further details: masking failure and cryptographic advantage.
     pub const JOB: Self = Self { additive: MASKING_FAILURE, distance: CRYPTO_ADVANTAGE };
 
     /// The sum, rounded up.
@@ -138,11 +140,11 @@ impl DeltaCost {
 }
 
 impl JobCost {
-    /// What a planned job may cost: a static plan. `spare` is how many of its main releases are
-    /// spare attempts.
+    /// Computes the maximum cost of a job as a static plan. `spare` is the number of its main releases that are spare
+    /// attempts.
     ///
     /// # Errors
-    /// From the accountant.
+    /// Returns errors of the privacy accountant.
     pub fn of(privacy: &JobPrivacy, unit: ProtectedUnit, spare: u32) -> Result<Self, DpError> {
         let planned = |release: &tributary_dp::Release, count, spare, part| {
             let parameters = Some(release.parameters.clone());
@@ -154,17 +156,17 @@ impl JobCost {
             let known = Operation::named(kind).ok_or_else(|| DpError::Mismatch {
                 field: "release kind".to_owned(),
                 stated: kind.clone(),
-                derived: "none that this book knows".to_owned(),
+                derived: "none that the budget ledger supports".to_owned(),
             })?;
-            // How many of them are spare is asked of the main releases alone.
+            // The number of spare attempts is only used for the main releases.
             let spare = if *kind == privacy.main.kind { spare } else { count.saturating_sub(1) };
             releases.insert(known, planned(release, *count, spare, *part)?);
         }
         let guarantee = privacy.guarantee(Adversary::Colluders)?;
         let terms = guarantee.delta_terms;
-        // What the guarantee pays at the job's own epsilon, before the factor 1 + e^epsilon.
+        // Remove the factor 1 + e^epsilon that the guarantee applied at the job's own epsilon.
         let distance = (terms.sampler + terms.cryptography) / (1.0 + terms.at_epsilon.exp());
-        // In the complete graph nobody can be without enough neighbours: there masking does not fail by chance.
+        // In the complete graph every node has enough neighbours, so masking cannot fail by chance.
         let complete = privacy.main.release.parameters.cohort <= MAX_COMPLETE_GRAPH;
         let additive = terms.rounding + if complete { 0.0 } else { terms.masking };
         let up = |v: f64| v * (1.0 + 1e-9);
@@ -179,7 +181,7 @@ impl JobCost {
         })
     }
 
-    /// The kind of release that the job is for: training, or the answer to a question.
+    /// Returns the job's main kind of release: training, or the answer to a query.
     pub fn main(&self) -> Option<Operation> {
         self.releases.keys().copied().find(|kind| kind.trains() || kind.answers())
     }
@@ -210,7 +212,7 @@ impl JobCost {
 }
 
 impl Grant {
-    /// What version 0.1 reserved: prices came with the charges, and sums were compared with a
+    /// Converts a reservation of version 0.1, in which charges carried the prices and sums were compared with a
     /// tolerance.
     pub(super) fn of_v1(rdp: f64, lines: BTreeMap<Operation, u32>) -> Self {
         let rdp = rdp * (1.0 + 1e-9);
@@ -229,12 +231,12 @@ impl Grant {
         }
     }
 
-    /// What it reserves.
+    /// Returns the amount that the grant reserves.
     pub(super) fn reserved(&self) -> Spent {
         Spent { rdp: self.rdp, gaussian: self.gaussian(|_, line| line.releases) }
     }
 
-    /// What so many releases of each kind cost in Gaussian differential privacy.
+    /// Returns the cost in Gaussian differential privacy of the given number of releases of each kind.
     pub(super) fn gaussian(&self, releases: impl Fn(&Operation, &Line) -> u32) -> f64 {
         let cost = |(kind, line): (&Operation, &Line)| match (releases(kind, line), &line.gaussian)
         {
@@ -246,7 +248,7 @@ impl Grant {
         Part::larger_sum(&costs, |sum, cost| round_up(sum + cost))
     }
 
-    /// Whether its numbers can be, and a static one holds all its releases.
+    /// Returns whether all numbers are valid and, for a static plan, the total covers all releases.
     pub(super) fn is_valid(&self) -> bool {
         let valid = |v: f64| v.is_finite() && v > 0.0;
         let lines = self.lines.values();
@@ -260,7 +262,8 @@ impl Grant {
     }
 }
 
-/// Renyi divergence of so many releases of each line, rounded up. Never less for more of one kind.
+/// Returns the Renyi divergence of the given number of releases of each line, rounded up. It is monotonic in each
+/// count.
 pub(super) fn total<'a>(lines: impl Iterator<Item = (&'a Line, u32)>) -> f64 {
     let costs: Vec<_> =
         lines.map(|(line, count)| (line.part, round_up(line.each * f64::from(count)))).collect();

@@ -1,8 +1,8 @@
-//! Two accounts become one, when it turns out that the same people are in both.
+//! Merges two accounts that turn out to cover the same people.
 //!
-//! What both have charged is added up, and the tighter terms of both hold for the sum, on terms in which the amounts of
-//! both are bounds as they are ([`AccountTerms::joined`]). Where an account without a Gaussian count has charged
-//! something, the sum has no price in it, and goes on by Renyi divergence.
+//! The charges are summed, and the tighter terms apply to the sum. The merged terms are chosen so that both accounts'
+//! amounts remain valid bounds ([`AccountTerms::joined`]). If an account without Gaussian accounting has any charges,
+//! the sum has no Gaussian price, and the merged account continues with Renyi accounting.
 
 use tributary_dp::account::{AccountTerms, round_up};
 use tributary_ledger::Entry;
@@ -12,8 +12,7 @@ use super::account::DatasetBook;
 use super::{Book, BookEntry, BookError, BudgetLimit, NotJoined, unknown};
 
 impl Book {
-    /// Lets a dataset that has an account of its own pay from that of another from now on, together with all that pays
-    /// from the same account. What it has spent counts there.
+    /// Merges the account of `dataset` into that of `with`, together with its spending and all datasets that share it.
     ///
     /// # Errors
     /// [`BookError::UnknownDataset`] or [`BookError::NotJoined`].
@@ -30,7 +29,7 @@ impl Book {
         self.write(BookEntry::Joined { dataset, with, limit }, at, identity)
     }
 
-    /// The accounts of two datasets, if they can become one.
+    /// Returns the accounts of two datasets if they can be merged.
     fn apart(&self, dataset: &str, with: &str) -> Result<(&DatasetBook, &DatasetBook), BookError> {
         let one = self.account(dataset).ok_or_else(|| unknown(dataset))?;
         let two = self.account(with).ok_or_else(|| unknown(with))?;
@@ -49,7 +48,7 @@ impl Book {
         }
     }
 
-    /// Carries an entry out.
+    /// Applies a `Joined` entry.
     pub(super) fn joined(
         &mut self,
         dataset: &str,
@@ -64,7 +63,7 @@ impl Book {
         let (from, into) = (account(dataset), account(with));
         if let Some(joint) = self.pour(&from, &into) {
             joint.limit = *limit;
-            // Terms that leave nothing to spend do so also where nothing was charged.
+            // Terms that leave nothing to spend exhaust the account even if it has no charges.
             if joint.written_off || limit.terms().least_epsilon() >= limit.epsilon {
                 joint.settled = joint.settled.max(joint.everything());
             }
@@ -72,7 +71,7 @@ impl Book {
         Ok(())
     }
 
-    /// This state with those accounts joined that are one in a later state of the same book.
+    /// Merges the accounts that are merged in a later state of the same ledger.
     pub(super) fn joined_as_in(mut self, later: &Self) -> Self {
         for (dataset, account) in &later.shared {
             self.pour(dataset, account);
@@ -80,7 +79,7 @@ impl Book {
         self
     }
 
-    /// Puts all of an account into another; `None` if there is no such account.
+    /// Moves an account's contents into another account. Returns `None` if `from` does not exist.
     fn pour(&mut self, from: &str, into: &str) -> Option<&mut DatasetBook> {
         let account = self.accounts.remove(from)?;
         for name in self.shared.values_mut().filter(|name| name.as_str() == from) {
@@ -107,10 +106,10 @@ impl Book {
     }
 }
 
-/// The terms for the sum of two accounts of one unit.
+/// Returns the merged terms of two accounts with the same privacy unit.
 fn tighter(one: &DatasetBook, two: &DatasetBook) -> BudgetLimit {
     let [a, b] = [one, two].map(|account| account.limit.terms());
-    // Where nothing was charged, any way to count will do.
+    // An account without charges is compatible with any accounting method.
     let as_in = |old: AccountTerms, new: &AccountTerms| {
         let AccountTerms { epsilon, delta, kept, .. } = *new;
         AccountTerms { epsilon, delta, kept, ..old }
@@ -127,7 +126,8 @@ fn tighter(one: &DatasetBook, two: &DatasetBook) -> BudgetLimit {
     BudgetLimit::of(joint, one.limit.unit)
 }
 
-/// Whether terms promise no less than those of an account, and say something of what it has charged.
+/// Returns whether `limit` is at least as strict as the account's terms, and its existing charges remain valid under
+/// it.
 fn is_as_tight(limit: &BudgetLimit, account: &DatasetBook) -> bool {
     let old = &account.limit;
     limit.epsilon <= old.epsilon

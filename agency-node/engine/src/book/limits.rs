@@ -1,6 +1,6 @@
-//! Terms of a dataset's account as the book keeps them, and what people are told of them.
+//! The stored terms of a budget account, and the status that is shown to users.
 //!
-//! What the numbers mean, and how much fits, is [`AccountTerms`]'s business.
+//! [`AccountTerms`] interprets the numbers and decides how much fits.
 
 use serde::{Deserialize, Serialize};
 use tributary_dp::GaussianLimit;
@@ -13,7 +13,7 @@ use super::unit::ProtectedUnit;
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BudgetLimit {
-    /// Most epsilon over all jobs.
+    /// Maximum total epsilon of all jobs.
     pub epsilon: f64,
     /// Delta of that epsilon.
     pub delta: f64,
@@ -21,15 +21,15 @@ pub struct BudgetLimit {
     pub order: u32,
     /// The limit as Renyi divergence at that order.
     pub rdp: f64,
-    /// The limit in Gaussian differential privacy. Accounts of before it have none.
+    /// The limit in Gaussian differential privacy. Absent in accounts that predate Gaussian accounting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gaussian: Option<GaussianLimit>,
-    /// Whose presence is hidden.
+    /// The privacy unit.
     #[serde(default)]
     pub unit: ProtectedUnit,
-    /// Share of delta that conversion does not spend. It holds what the jobs' guarantees deduct
-    /// from delta besides the noise: the sampler's distance, the failure of masking and of a
-    /// probabilistic bound, the cryptographic advantage.
+    /// Fraction of delta that is withheld from the conversion to epsilon. It covers the delta terms that do not come
+    /// from noise: the sampler's statistical distance, the failure of masking or of a probabilistic bound, and the
+    /// cryptographic advantage.
     #[serde(default = "smallest_kept")]
     pub kept: f64,
 }
@@ -38,14 +38,14 @@ fn smallest_kept() -> f64 {
     SMALLEST_KEPT
 }
 
-/// Spent and left.
+/// The spent and remaining budget of an account.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct BudgetStatus {
-    /// Epsilon of what is charged.
+    /// Epsilon of the charges.
     pub spent: f64,
-    /// Epsilon of what is charged and reserved.
+    /// Epsilon of the charges and reservations.
     pub committed: f64,
-    /// The limit less what is committed; 0 where nothing more fits.
+    /// The limit minus the committed epsilon, or 0 if nothing more fits.
     pub left: f64,
     /// The limit.
     pub limit: f64,
@@ -53,37 +53,37 @@ pub struct BudgetStatus {
     pub delta: f64,
     /// Renyi order of the account.
     pub order: u32,
-    /// Whose presence is hidden.
+    /// The privacy unit.
     pub unit: ProtectedUnit,
     /// Share of the limit that is charged or reserved, 0 to 1.
     pub share: f64,
-    /// Share of the kept part of delta that jobs' terms besides the noise take, 0 to 1.
+    /// Fraction of the withheld delta that jobs have consumed, from 0 to 1.
     pub delta_share: f64,
-    /// Whether these numbers bound nothing: exact sums have left (mode `none`).
+    /// Whether exact sums were released (mode `none`), so that these numbers are not a bound.
     pub unprotected: bool,
-    /// Whether entries were lost, and everything counts as spent for that.
+    /// Whether the budget is treated as fully spent because ledger entries were lost.
     pub written_off: bool,
 }
 
 impl BudgetLimit {
-    /// Terms for an epsilon and delta per record; `None` as [`AccountTerms::new`].
+    /// Creates record-level terms for an epsilon and delta. Returns `None` if [`AccountTerms::new`] does.
     pub fn new(epsilon: f64, delta: f64) -> Option<Self> {
         Some(Self::of(AccountTerms::new(epsilon, delta)?, ProtectedUnit::Record))
     }
 
-    /// These terms for a unit.
+    /// Combines accounting terms with a privacy unit.
     pub(super) fn of(terms: AccountTerms, unit: ProtectedUnit) -> Self {
         let AccountTerms { epsilon, delta, order, rdp, gaussian, kept } = terms;
         Self { epsilon, delta, order, rdp, gaussian, unit, kept }
     }
 
-    /// What is counted by.
+    /// Returns the accounting terms.
     pub fn terms(&self) -> AccountTerms {
         let Self { epsilon, delta, order, rdp, gaussian, unit: _, kept } = *self;
         AccountTerms { epsilon, delta, order, rdp, gaussian, kept }
     }
 
-    /// The same account with a lower limit; `None` as [`AccountTerms::tightened`].
+    /// Returns these terms with a lower limit, or `None` if [`AccountTerms::tightened`] does.
     #[must_use]
     pub fn tightened(&self, epsilon: f64) -> Option<Self> {
         Some(Self::of(self.terms().tightened(epsilon)?, self.unit))
@@ -95,24 +95,24 @@ impl BudgetLimit {
         Self { unit, ..self }
     }
 
-    /// Whether an account on these terms that has spent nothing holds a job.
+    /// Returns whether a job fits an unused account with these terms.
     pub fn holds(&self, cost: &JobCost) -> bool {
         let grant = cost.grant(self);
         let room = |more: Spent| self.terms().room(&Spent::default(), &more);
         grant.is_some_and(|grant| room(grant.reserved()).is_some())
     }
 
-    /// Epsilon of an amount.
+    /// Converts spending to epsilon.
     pub fn epsilon_at(&self, spent: &Spent) -> f64 {
         self.terms().epsilon_at(spent)
     }
 
-    /// Share of the kept part of delta that these terms take; above 1 they do not fit.
+    /// Returns the fraction of the withheld delta that `terms` consume. They do not fit if it exceeds 1.
     pub fn delta_share(&self, terms: &DeltaCost) -> f64 {
         self.terms().delta_share(terms.additive, terms.distance)
     }
 
-    /// Status for what is charged, and for that with what is reserved.
+    /// Computes the status from the charges, and from the charges plus reservations (`all`).
     pub fn status(&self, charged: &Spent, all: &Spent, terms: &DeltaCost) -> BudgetStatus {
         let committed = self.epsilon_at(all);
         let share = self.terms().part(&Spent::default(), all).clamp(0.0, 1.0);
@@ -136,7 +136,7 @@ impl BudgetLimit {
 mod tests {
     use super::*;
 
-    /// Books keep the terms, whatever later software would make of the same epsilon.
+    /// The ledger stores the terms, because later software might derive different ones from the same epsilon.
     #[test]
     fn terms_are_written_down_as_they_are_counted_by() {
         let limit = BudgetLimit::new(4.0, 1e-6).unwrap().for_unit(ProtectedUnit::Person);

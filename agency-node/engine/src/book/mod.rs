@@ -1,17 +1,17 @@
-//! The budget book: what this agency's records have cost so far, and whether more may be spent.
+//! The privacy budget ledger, which tracks the privacy loss of this agency's records and decides whether more may be
+//! spent.
 //!
-//! One book over all jobs and restarts. Per account one unit, one delta and one way to count, fixed
-//! at registration, so that spending against the limit is a valid filter for jobs chosen one after
-//! the other: by each job's loss distribution ([`tributary_dp::GaussianLimit`]) and by Renyi divergence at one
-//! order (Feldman and Zrnic 2021); see [`tributary_dp::account`]. Datasets with the same people share an account. Reserve,
-//! charge, make durable, send, note as sent: in this order; nothing is ever refunded but the part
-//! of a reservation that no attempt used. Every release pays, of whatever kind.
+//! One ledger covers all jobs and restarts. Each account's privacy unit, delta and accounting method are fixed at
+//! registration, which makes the limit a valid privacy filter for adaptively chosen jobs. Spending is accounted both by
+//! each job's privacy loss distribution ([`tributary_dp::GaussianLimit`]) and by Renyi divergence at one order (Feldman
+//! and Zrnic 2021); see [`tributary_dp::account`]. Datasets about the same people share an account. The steps are
+//! always reserve, charge, persist, send, and mark as sent. Only the unused part of a reservation is ever refunded.
+//! Every kind of release is charged.
 //!
-//! Several jobs may be open, with their releases in any order. Each has reserved all that it may cost, and both counts are
-//! filters release by release, whichever job a release belongs to.
+//! Several jobs may be open, and their releases may interleave. Each job reserves its maximum cost, and both accounting
+//! methods act as filters on each release, whichever job it belongs to.
 //!
-//! Must not know files or databases: it makes entries of a hash-chained record and is rebuilt from
-//! them.
+//! This module must not use files or databases. It produces the entries of a hash chain and is rebuilt from them.
 
 mod absorbing;
 mod account;
@@ -51,22 +51,22 @@ pub use tributary_dp::account::MIN_DELTA;
 pub use unit::ProtectedUnit;
 pub use year::{DAYS_OF_A_YEAR, Year};
 
-/// The book.
+/// The privacy budget ledger of one node.
 #[derive(Debug)]
 pub struct Book {
     chain: Chain,
     accounts: BTreeMap<String, DatasetBook>,
-    /// Datasets that pay from another's account: name, and name of the account.
+    /// Maps each dataset that shares another dataset's account to the name of that account.
     shared: BTreeMap<String, String>,
-    /// Where other books ended when what they had spent came to count here.
+    /// The heads of other ledgers at the time that their spending was absorbed into this one.
     absorbed: Vec<Head>,
 }
 
 impl Book {
-    /// Rebuilds the book from its entries, checking the chain and that no limit was ever passed.
+    /// Rebuilds the ledger from its entries, verifying the hash chain and that no limit was ever exceeded.
     ///
     /// # Errors
-    /// [`BookError::Damaged`] at the first entry that does not hold.
+    /// [`BookError::Damaged`] at the first invalid entry.
     pub fn replay(entries: &[Entry]) -> Result<Self, BookError> {
         let mut book = Self::empty();
         book.follow(entries)?;
@@ -82,10 +82,10 @@ impl Book {
         }
     }
 
-    /// Takes what another process has written meanwhile; `entries` are all.
+    /// Applies the entries that another process has appended. `entries` is the complete ledger.
     ///
     /// # Errors
-    /// [`BookError::Damaged`] if they do not go on from this book's end; then it is of no use any more.
+    /// [`BookError::Damaged`] if the entries do not extend this ledger's head. The ledger must not be used afterwards.
     pub fn catch_up(&mut self, entries: &[Entry]) -> Result<(), BookError> {
         let head = self.head();
         let known = usize::try_from(head.length).ok().and_then(|at| entries.split_at_checked(at));
@@ -98,7 +98,7 @@ impl Book {
         }
     }
 
-    /// Takes further entries, with the checks of [`Book::replay`].
+    /// Applies further entries, with the checks of [`Book::replay`].
     fn follow(&mut self, entries: &[Entry]) -> Result<(), BookError> {
         let mut head = self.chain.head().clone();
         for entry in entries {
@@ -123,22 +123,22 @@ impl Book {
         Ok(())
     }
 
-    /// Where the book's record ends.
+    /// Returns the head of the ledger.
     pub fn head(&self) -> &Head {
         self.chain.head()
     }
 
-    /// Accounts, by the dataset that each was opened for.
+    /// Returns the accounts, keyed by the dataset for which each was opened.
     pub fn datasets(&self) -> &BTreeMap<String, DatasetBook> {
         &self.accounts
     }
 
-    /// Datasets that pay from the account of another, with the name of that account.
+    /// Returns the datasets that share another dataset's account, with the name of that account.
     pub fn shared(&self) -> &BTreeMap<String, String> {
         &self.shared
     }
 
-    /// The name of the account that a dataset pays from.
+    /// Returns the name of the account to which a dataset is charged.
     pub fn account_of<'a>(&'a self, dataset: &'a str) -> Option<&'a str> {
         match self.shared.get(dataset) {
             Some(account) => Some(account),
@@ -146,27 +146,27 @@ impl Book {
         }
     }
 
-    /// The account that a dataset pays from.
+    /// Returns the account to which a dataset is charged.
     pub fn account(&self, dataset: &str) -> Option<&DatasetBook> {
         self.accounts.get(self.account_of(dataset)?)
     }
 
-    /// Spent and left, in epsilon.
+    /// Returns the spent and remaining epsilon of a dataset's account.
     pub fn status(&self, dataset: &str) -> Option<BudgetStatus> {
         Some(self.account(dataset)?.status())
     }
 
-    /// Whether a job has ended here: it is never taken up again.
+    /// Returns whether a job has ended at this node. A closed job is never reopened.
     pub fn is_closed(&self, job: &str) -> bool {
         self.accounts.values().any(|d| d.closed.contains(job))
     }
 
-    /// Whether any attempt of a job's round is paid for.
+    /// Returns whether any attempt of a job's round has been charged.
     pub fn uploaded(&self, job: &str, round: u32) -> bool {
         self.accounts.values().filter_map(|d| d.open.get(job)).any(|r| r.uploaded(round))
     }
 
-    /// Whether anything was ever released that this book knows of.
+    /// Returns whether this ledger records any release.
     pub fn has_released(&self) -> bool {
         let released = |account: &DatasetBook| {
             account.has_spent() || account.written_off || !account.unprotected.is_empty()
@@ -177,7 +177,7 @@ impl Book {
     /// Opens an account. The entry must be durable before the dataset is used.
     ///
     /// # Errors
-    /// If there is one already.
+    /// Fails if the dataset already has an account.
     pub fn register(
         &mut self,
         dataset: &str,
@@ -188,8 +188,8 @@ impl Book {
         self.write(BookEntry::Registered { dataset: dataset.to_owned(), limit }, at, identity)
     }
 
-    /// Lowers an account's limit for good. A lower limit is a stronger promise about everything that the account has
-    /// ever released, and what its jobs deduct from delta besides the noise weighs less at it.
+    /// Permanently lowers an account's limit. A lower limit is a stronger guarantee for everything that the account has
+    /// ever released, and it reduces the weight of the jobs' delta terms that do not come from the noise.
     ///
     /// # Errors
     /// If the dataset has no budget of its own, or the limit is not lower or leaves nothing to spend.
@@ -204,8 +204,8 @@ impl Book {
         self.write(BookEntry::Tightened { dataset, epsilon }, at, identity)
     }
 
-    /// Lets a dataset pay from the account of another: for copies, and wherever the same people may
-    /// be in both. The terms are that account's.
+    /// Lets a dataset share another dataset's account, under that account's terms. This is for copies, and for any
+    /// datasets that may contain the same people.
     ///
     /// # Errors
     /// If the dataset has a budget already, or the other has none.
@@ -220,13 +220,12 @@ impl Book {
         self.write(BookEntry::Shared { dataset, with }, at, identity)
     }
 
-    /// Reserves what a job may cost at most; `None` if it has an open reservation already, which
-    /// then stands. The only way to a charge with noise, for every kind of release.
+    /// Reserves a job's maximum cost. Returns `None` if the job already has an open reservation, which stays in force.
+    /// Every kind of noisy release needs a reservation before it can be charged.
     ///
     /// # Errors
-    /// [`BookError::Exhausted`] says what is left and when it would fit; [`BookError::OtherUnit`]
-    /// for a job that protects less than the account promises; [`BookError::Ended`] for a job that
-    /// is over.
+    /// [`BookError::Exhausted`] with the remaining budget and settings that would fit; [`BookError::OtherUnit`] if the
+    /// job's privacy unit is weaker than the account's; [`BookError::Ended`] if the job has ended.
     pub fn reserve(
         &mut self,
         dataset: &str,
@@ -238,7 +237,7 @@ impl Book {
         self.reserve_for(dataset, (job, None, None), cost, at, identity)
     }
 
-    /// Notes that a job without differential privacy is accepted; `None` if that is noted already.
+    /// Records that a job without differential privacy was accepted. Returns `None` if that is already recorded.
     ///
     /// # Errors
     /// If the dataset is unknown or the job is over.
@@ -253,9 +252,8 @@ impl Book {
         self.open(BookEntry::Unprotected { dataset, job }, at, identity)
     }
 
-    /// Charges one attempt; without noise there is no curve. The entry must be durable before the
-    /// first byte leaves. A static plan pays the price that it was granted, an adaptive one what
-    /// this curve says.
+    /// Charges one attempt. The entry must be durable before the first byte is sent. A static plan pays the price in
+    /// its grant, and an adaptive plan pays according to `curve`, which is `None` for a release without noise.
     ///
     /// # Errors
     /// If the job's reservation does not cover it, or the attempt (in mode `none`: the round) is
@@ -281,8 +279,8 @@ impl Book {
         self.write(BookEntry::Charged { dataset, rdp, charge }, at, identity)
     }
 
-    /// Notes that a paid attempt has left in full; `None` if that is noted already, or the job is
-    /// over.
+    /// Records that a charged attempt was sent completely. Returns `None` if that is already recorded or the job has
+    /// ended.
     ///
     /// # Errors
     /// If the entry cannot be written.
@@ -301,8 +299,7 @@ impl Book {
         self.write(sent, at, identity).map(Some)
     }
 
-    /// Ends a job for good and gives the unused part of its reservation back; `None` if the job is
-    /// not open.
+    /// Permanently closes a job and frees the unused part of its reservation. Returns `None` if the job is not open.
     ///
     /// # Errors
     /// If the entry cannot be written.
@@ -318,7 +315,7 @@ impl Book {
         self.write(BookEntry::Closed { dataset, job }, at, identity).map(Some)
     }
 
-    /// Gives up entries that are lost for good: every account counts as spent in full.
+    /// Writes off permanently lost entries by treating every account as fully spent.
     ///
     /// # Errors
     /// If the entry cannot be written.
@@ -343,7 +340,7 @@ impl Book {
         }
     }
 
-    /// Applies, then chains: a refused entry leaves no trace.
+    /// Applies an entry before appending it to the chain, so that a rejected entry leaves no trace.
     fn write(
         &mut self,
         what: BookEntry,

@@ -1,7 +1,7 @@
-//! Releasing a reservation that has paid for nothing, so that another job can have the budget first.
+//! Releases an unused reservation, so that another job can use the budget first.
 //!
-//! A release equals the end of a job without charges, except that the job may reserve again. That later reservation passes
-//! the same checks as any other, so the account's limit holds whatever the order.
+//! This is equivalent to closing a job without charges, except that the job may reserve again. The later reservation
+//! passes the same checks as any other, so the account's limit holds in any order.
 
 use tributary_ledger::Entry;
 use tributary_secagg::Identity;
@@ -10,7 +10,7 @@ use super::account::DatasetBook;
 use super::reservation::Reservation;
 use super::{Book, BookEntry, BookError};
 
-/// Reservations that are left out of the book while an offer is checked: account, job and reservation of each.
+/// Reservations that are temporarily removed while an offer is checked, each with its account and job.
 #[must_use = "the reservations are lost unless they are put back"]
 pub(crate) struct SetAside(Vec<(String, String, Reservation)>);
 

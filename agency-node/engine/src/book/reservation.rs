@@ -1,6 +1,6 @@
-//! What one job may still charge to an account, and what it has charged.
+//! One job's reservation in an account, and its charges so far.
 //!
-//! Knows the job's grant and nothing of other jobs or of the limit.
+//! This module uses only the job's grant. It is independent of other jobs and of the account's limit.
 
 use std::collections::BTreeMap;
 
@@ -11,29 +11,29 @@ use super::entry::ChargeEntry;
 use super::error::BookError;
 use super::grant::{Grant, PlanKind, total};
 
-/// What a job may still charge.
+/// The budget reserved for one job.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Reservation {
-    /// The terms; `None` in mode `none`, where each round is uploaded once and costs no number.
+    /// The terms. `None` in mode `none`, where each round is uploaded once and has no numeric cost.
     pub grant: Option<Grant>,
     /// Keys of the study and the project that the job names.
     pub under: Vec<String>,
-    /// Attempts that are paid for, by round and attempt.
+    /// Charged attempts, by round and attempt number.
     pub attempts: BTreeMap<(u32, u16), Attempt>,
-    /// Releases that are paid for, by kind.
+    /// Number of charged releases of each kind.
     used: BTreeMap<Operation, u32>,
-    /// What an adaptive plan has charged.
+    /// Renyi divergence charged under an adaptive plan.
     spent: f64,
 }
 
-/// An attempt that is paid for.
+/// A charged attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Attempt {
-    /// What is released.
+    /// The kind of release.
     pub kind: Operation,
     /// Hash of the masked vector, hex.
     pub payload: String,
-    /// Whether it has left in full.
+    /// Whether the vector was sent completely.
     pub sent: bool,
     /// As [`ChargeEntry::vector`].
     pub vector: String,
@@ -45,22 +45,22 @@ impl Reservation {
         Self { grant, under: Vec::new(), attempts, used, spent: 0.0 }
     }
 
-    /// Whether a unit pays for some of the releases alone.
+    /// Returns whether some releases use only a subset of the privacy units.
     pub(super) fn has_parts(&self) -> bool {
         self.grant.iter().flat_map(|grant| grant.lines.values()).any(|line| !line.part.is_all())
     }
 
-    /// Reserved in all.
+    /// Returns the total reserved amount.
     pub fn reserved(&self) -> Spent {
         self.grant.as_ref().map_or_else(Spent::default, Grant::reserved)
     }
 
-    /// Charged of it.
+    /// Returns the amount charged so far.
     pub fn charged(&self) -> Spent {
         let Some(grant) = &self.grant else { return Spent::default() };
         let rdp = match grant.plan {
             PlanKind::Adaptive => self.spent,
-            // Not summed up charge by charge: so it is never more than what was reserved.
+            // Multiply instead of summing the charges, so that rounding never exceeds the reservation.
             PlanKind::Static => {
                 total(grant.lines.iter().map(|(kind, line)| (line, self.used(*kind))))
             }
@@ -68,26 +68,27 @@ impl Reservation {
         Spent { rdp, gaussian: grant.gaussian(|kind, _| self.used(*kind)) }
     }
 
-    /// What one more release of a kind would charge in Gaussian differential privacy.
+    /// Returns the cost in Gaussian differential privacy of one more release of a kind.
     pub(super) fn next(&self, next: Operation) -> f64 {
         let Some(grant) = &self.grant else { return 0.0 };
         let after = grant.gaussian(|kind, _| self.used(*kind) + u32::from(*kind == next));
         (after - grant.gaussian(|kind, _| self.used(*kind))).max(0.0)
     }
 
-    /// Releases of each kind that the reservation still pays for; `None` in mode `none`.
+    /// Returns the number of remaining releases of each kind, or `None` in mode `none`.
     pub fn left(&self) -> Option<BTreeMap<Operation, u32>> {
         let lines = &self.grant.as_ref()?.lines;
         let left = |kind: &Operation, releases: u32| releases.saturating_sub(self.used(*kind));
         Some(lines.iter().map(|(kind, line)| (*kind, left(kind, line.releases))).collect())
     }
 
-    /// Whether any attempt of a round is paid for.
+    /// Returns whether any attempt of a round has been charged.
     pub fn uploaded(&self, round: u32) -> bool {
         self.of_round(round).next().is_some()
     }
 
-    /// What a release costs at the account's order: the granted price in a static plan, its own in an adaptive one.
+    /// Returns a release's cost at the account's order: the granted price in a static plan, or its own cost in an
+    /// adaptive plan.
     pub(super) fn price(
         &self,
         job: &str,
@@ -105,19 +106,19 @@ impl Reservation {
                     PlanKind::Adaptive => Ok(own),
                 }
             }
-            // A release with noise always costs something, one without never: else nobody looked.
+            // A release has a cost if and only if it has noise. A mismatch means that the caller did not compute it.
             _ => Err(BookError::BadCost),
         }
     }
 
-    /// Pays for an attempt. What is refused leaves no trace.
+    /// Charges an attempt. A rejected charge changes nothing.
     pub(super) fn pay(&mut self, charge: &ChargeEntry, rdp: f64) -> Result<(), BookError> {
         let not_reserved = || BookError::NotReserved(charge.job.clone());
         let (round, attempt) = (charge.round, charge.attempt);
         let uploaded = match self.grant {
             Some(_) => self.attempts.contains_key(&(round, attempt)),
-            // Without noise the difference of two sums of a round would show who is in one only, or what
-            // has changed: the same vector alone may go again.
+            // Without noise, the difference between two sums of a round would reveal an agency that is in only one, or
+            // a change in the data. Only an identical vector may be sent again.
             None => self.attempts.contains_key(&(round, attempt)) || !self.repeats(charge),
         };
         if uploaded {

@@ -1,7 +1,7 @@
-//! What all jobs of a study have committed on a dataset's account: an upper bound, in epsilon on the account's own terms.
+//! An upper bound on the epsilon that a study's jobs have committed, under the terms of the dataset's account.
 //!
-//! Whoever asks for access names the most that the study may take. Knows a study by its hash alone, and counts a
-//! project in the same way under its [key](project_key).
+//! A study states its own epsilon limit. This module identifies a study by its hash, and accounts for a project in the
+//! same way under its [key](project_key).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,8 @@ use super::account::DatasetBook;
 use super::reservation::Reservation;
 use super::{Book, BookEntry, BookError, JobCost, unknown};
 
-/// What stands for a project where a study's hash does. It goes by the name: another charter begins no new count.
+/// Returns the key under which a project is accounted, in place of a study's hash. It uses the name, so a new charter
+/// does not reset the total.
 pub fn project_key(project: &str) -> String {
     format!("project/{project}")
 }
@@ -22,7 +23,7 @@ impl Book {
     /// As [`Book::reserve`], for a job that may name a study, by its hash, and a project.
     ///
     /// # Errors
-    /// As [`Book::reserve`]. What the study may take is not checked here: see [`Book::study_with_new`].
+    /// As [`Book::reserve`]. The study's epsilon limit is not checked here: see [`Book::study_with_new`].
     pub fn reserve_for(
         &mut self,
         dataset: &str,
@@ -46,7 +47,7 @@ impl Book {
         Some(account.limit.epsilon_at(&account.committed_by(study)))
     }
 
-    /// The same with a job that has no part of it yet; `None` for one that has, or has had.
+    /// Returns a study's committed epsilon including a new job, or `None` if the job is already open or closed.
     pub fn study_with_new(
         &self,
         dataset: &str,
@@ -62,14 +63,15 @@ impl Book {
 }
 
 impl DatasetBook {
-    /// Adds what a job that is over has charged to its study, or to its project.
+    /// Adds a closed job's charges to its study or project.
     pub(super) fn settle_study(&mut self, key: &str, spent: Spent) {
         let sum = self.studies.entry(key.to_owned()).or_default();
         *sum = sum.plus(spent);
     }
 
-    /// What jobs of each study have committed beyond an earlier state of this account, from above. `counts` says whether
-    /// all that was committed then counts elsewhere already; else only what was over then does.
+    /// Returns an upper bound on what each study has committed since an earlier state of this account. If
+    /// `reservations_counted` is set, everything committed in that state is already accounted for; otherwise only its
+    /// closed jobs are.
     pub(super) fn studies_since(
         &self,
         earlier: Option<&Self>,
@@ -88,11 +90,11 @@ impl DatasetBook {
 
     fn committed_by(&self, study: &str) -> Spent {
         let sum = self.of_study(study);
-        // What was lost may have been this study's.
+        // The lost entries may have belonged to this study.
         if self.written_off { sum.max(self.everything()) } else { sum }
     }
 
-    /// What its jobs that are over have charged, and what open ones may.
+    /// Returns the charges of a study's closed jobs plus the reservations of its open jobs.
     fn of_study(&self, study: &str) -> Spent {
         let settled = self.studies.get(study).copied().unwrap_or_default();
         let open = self.open.values().filter(|open| open.under.iter().any(|key| key == study));

@@ -1,20 +1,19 @@
-//! Whose presence an account hides, and which jobs may be charged to it.
+//! The privacy unit of an account, which determines the jobs that may be charged to it.
 
 use serde::{Deserialize, Serialize};
 use tributary_dp::Unit;
 use tributary_job::{JobSpec, Version};
 
-/// What is added or removed between neighbouring datasets.
+/// The privacy unit: the data by which neighbouring datasets differ.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize, clap::ValueEnum,
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum ProtectedUnit {
-    /// One record: of text the whole text of a row.
+    /// One record. In a text dataset, this is the whole text of a row.
     #[default]
     Record,
-    /// One window of a text, as jobs of the first version of the manifest protect it. A longer text counts as
-    /// several.
+    /// One window of a text, as protected by jobs of manifest version 1. A longer text counts as several windows.
     Window,
     /// All records of one person at this agency.
     Person,
@@ -34,13 +33,12 @@ impl ProtectedUnit {
         })
     }
 
-    /// Whether what a job with this unit costs may be charged to an account with the unit
-    /// `registered`: only if they are the same.
+    /// Returns whether a job with this unit may be charged to an account with the unit `registered`. The units must be
+    /// equal.
     ///
-    /// A smaller unit says too little about a larger one. A larger one says less than it seems about
-    /// a smaller one, too: one record more changes a person's clipped sum from one vector of norm C
-    /// to another, up to 2 C apart, where a person more or less makes C; it is a replacement, and
-    /// costs what a group of two units costs.
+    /// A guarantee for a smaller unit is too weak for a larger one. The converse fails too: adding one record can move
+    /// a person's clipped sum between two vectors of norm C that are 2 C apart, whereas adding a person changes it by
+    /// C. That is a replacement, which costs as much as a group of two units.
     pub fn covers(self, registered: Self) -> bool {
         self == registered
     }

@@ -1,7 +1,7 @@
-//! What an account has spent in a year: a bound on the rate, beside the limit for good.
+//! An account's spending over the last year, which limits the rate of spending in addition to the permanent limit.
 //!
-//! The same additive filter, over the charges of the last 365 days and all that open jobs may still charge. It says
-//! nothing about what was released before; the account's limit does. Knows no clock: the time is given.
+//! The same additive filter is applied to the charges of the last 365 days plus all open reservations. Earlier releases
+//! are bounded only by the account's limit. The caller supplies the current time.
 
 use std::collections::BTreeSet;
 
@@ -12,19 +12,19 @@ use tributary_dp::account::{Spent, round_up};
 use super::account::DatasetBook;
 use super::reservation::Reservation;
 
-/// Days that count as a year.
+/// Length of the yearly window in days.
 pub const DAYS_OF_A_YEAR: i64 = 365;
 
-/// What was spent in the last 365 days.
+/// Spending in the last 365 days.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Year {
-    /// Epsilon of what is charged in them and of what open jobs may charge.
+    /// Epsilon of the charges in that period plus all open reservations.
     pub committed: f64,
-    /// The same with one more job.
+    /// The committed epsilon with one more job.
     pub would_be: f64,
-    /// Epsilon that the smallest release would come to.
+    /// Epsilon of the smallest possible release.
     pub least: f64,
-    /// Delta of both.
+    /// Delta of these epsilons.
     pub delta: f64,
 }
 
@@ -44,8 +44,8 @@ impl Charge {
 }
 
 impl DatasetBook {
-    /// What is charged in the 365 days up to `now`, and all that open jobs have reserved. Without a time everything
-    /// counts. In Gaussian differential privacy, where the first release of a job costs most, a job counts as a whole.
+    /// Returns the charges of the 365 days up to `now` plus all open reservations. If `now` is `None`, all charges
+    /// count. In Gaussian differential privacy a job counts in full, because its first release is the most expensive.
     pub(super) fn committed_since(&self, now: Option<OffsetDateTime>) -> Spent {
         self.spent_since(now, true)
     }
@@ -87,11 +87,11 @@ impl DatasetBook {
         let gaussian = paid.chain(open.map(|open| open.gaussian));
         let sum = |sum: f64, cost: f64| round_up(sum + cost);
         let sum = Spent { rdp: rdp.fold(0.0, sum), gaussian: gaussian.fold(0.0, sum) };
-        // What was lost was charged at a time that nobody knows.
+        // The times of the lost charges are unknown.
         if self.written_off { sum.max(self.everything()) } else { sum }
     }
 
-    /// What the newest charge of a job cost.
+    /// Returns the Renyi cost of a job's latest charge.
     pub(super) fn newest_charge(&self, job: &str) -> Option<f64> {
         self.history.iter().rev().find(|charge| charge.job == job).map(|charge| charge.rdp)
     }

@@ -1,5 +1,5 @@
-//! Whether enough people have approved a job or a study: every approval that holds counts, whoever gave it and however many
-//! there are.
+//! Decides whether enough data stewards have approved a job or study. Every valid approval counts, regardless of who
+//! gave it and how many exist.
 
 use std::collections::BTreeSet;
 
@@ -11,40 +11,41 @@ use super::validity::ANY_VERSION;
 use super::validity::{Lapse, SHOW_HINT, Subject};
 use crate::policy;
 
-/// Approvals that let something run together.
+/// A set of approvals that together authorise a job or study.
 #[derive(Debug)]
 pub(super) struct Agreed {
-    /// Who has given them, in words.
+    /// The approvers' names, formatted for display.
     pub(super) names: String,
-    /// When too few of them are left, RFC 3339.
+    /// The time at which too few approvals remain valid, in RFC 3339 format.
     pub(super) expires: String,
     /// The version of the dataset that they are for, or [`ANY_VERSION`].
     pub(super) dataset_version: String,
-    /// Whether all of them cover networks that jobs bring.
+    /// Whether all approvals cover custom networks.
     pub(super) own_networks: bool,
 }
 
-/// An approval that was given and not taken back, for people.
+/// Summary of an approval that has not been revoked, for display.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Given {
-    /// Who has given it.
+    /// The steward who approved.
     pub steward: String,
-    /// When, RFC 3339.
+    /// Time of signing, in RFC 3339 format.
     pub issued: String,
-    /// Until when, RFC 3339.
+    /// Expiry time, in RFC 3339 format.
     pub expires: String,
-    /// For which version of the dataset.
+    /// The approved version of the dataset.
     pub dataset_version: String,
-    /// Why it does not count now; absent if it does.
+    /// The reason why the approval is currently invalid. Absent if it is valid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
 
 impl Subject<'_> {
-    /// What lets it run. `with_networks`: only approvals count that cover networks which jobs bring.
+    /// Returns the approvals that authorise the subject. With `with_networks`, only approvals that cover custom
+    /// networks count.
     ///
     /// # Errors
-    /// Why there are too few approvals.
+    /// Returns the reason why there are too few valid approvals.
     pub(super) fn agreed(
         &self,
         policy: &policy::Approval,
@@ -61,7 +62,7 @@ impl Subject<'_> {
             }
         }
         let wanted = policy.people as usize;
-        // Those that last longest, and one of each key: two names for it are one person.
+        // Prefer the approvals that expire last. Keep one per key, because two names with one key are one person.
         hold.sort_by_key(|approval: &Approval| std::cmp::Reverse(parse_time(&approval.expires)));
         let mut keys = BTreeSet::new();
         hold.retain(|approval| {
@@ -98,7 +99,7 @@ impl Subject<'_> {
         }))
     }
 
-    /// Who has approved it, and who is still asked.
+    /// Describes which stewards have approved and which are still awaited.
     fn missing(&self, policy: &policy::Approval, names: &[&str], wanted: usize) -> String {
         let others: Vec<&str> =
             policy.stewards_of(self.dataset).filter(|name| !names.contains(name)).collect();
@@ -107,11 +108,11 @@ impl Subject<'_> {
         let others =
             if others.is_empty() { "nobody, as the policy names no other" } else { &others };
         format!(
-            "approved by {names}, and the policy wants {wanted} people: waits for {others}{SHOW_HINT}{short}`"
+            "approved by {names}, and the policy requires {wanted} people: waits for {others}{SHOW_HINT}{short}`"
         )
     }
 
-    /// All approvals that nobody has taken back.
+    /// Summarises all approvals that have not been revoked.
     pub(super) fn given(&self, policy: &policy::Approval, consent: &Consent) -> Vec<Given> {
         let given = |signed: &SignedApproval| {
             let named = signed.read().ok()?;

@@ -1,17 +1,17 @@
-//! Why an approval does not hold, and why a name, a card or a dataset's version cannot be read.
+//! Errors for invalid approvals and for unreadable names, dataset cards and dataset versions.
 
 use serde::{Serialize, Serializer};
 use tributary_job::catalogue::CardError;
 
 use super::statement::StatementError;
 
-/// Longest name of a data steward, in bytes.
+/// Maximum length of a data steward's name, in bytes.
 pub(super) const MAX_NAME: usize = 64;
 
-/// Why a data steward's approval lets nothing run now.
+/// The reason why a data steward's approval is currently invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApprovalError {
-    /// It is malformed, or its signature does not verify.
+    /// The approval is malformed, or its signature does not verify.
     #[error(transparent)]
     Statement(#[from] StatementError),
     /// This data steward is not registered at the node.
@@ -20,19 +20,19 @@ pub enum ApprovalError {
     /// The policy does not let the data steward approve jobs on the dataset.
     #[error("{steward} may not approve jobs on {dataset} by this agency's policy")]
     NotEntitled {
-        /// Who approved.
+        /// The steward who approved.
         steward: String,
         /// The dataset.
         dataset: String,
     },
-    /// It is for another job, study, project, agency or dataset.
+    /// The approval is for another job, study, project, agency or dataset.
     #[error("the approval is for {what} {approved}, not for {expected}")]
     OtherSubject {
-        /// Which of these differs.
+        /// The field that differs.
         what: &'static str,
-        /// What the approval names.
+        /// The value in the approval.
         approved: String,
-        /// What it would have to name.
+        /// The required value.
         expected: String,
     },
     /// The dataset's card has hidden columns since the approval.
@@ -42,52 +42,52 @@ pub enum ApprovalError {
         dataset: String,
         /// The newly hidden columns.
         columns: Vec<String>,
-        /// Who approved.
+        /// The steward who approved.
         steward: String,
         /// `job`, `study` or `project`.
         what: &'static str,
     },
-    /// The node does not know the time.
-    #[error("this node does not know the time; an approval that ends needs one")]
+    /// The current time is unavailable.
+    #[error("this node does not know the time; it cannot check the approval's expiry")]
     NoClock,
-    /// Its times cannot be parsed.
+    /// The approval's timestamps cannot be parsed.
     #[error("the approval has no valid expiry time")]
     InvalidTime,
-    /// It has expired.
+    /// The approval has expired.
     #[error("the approval by {steward} expired at {expires}")]
     Expired {
-        /// Who approved.
+        /// The steward who approved.
         steward: String,
-        /// When, RFC 3339.
+        /// Expiry time, in RFC 3339 format.
         expires: String,
     },
-    /// It was issued in the future.
+    /// The approval's issue time is in the future.
     #[error("the approval by {steward} is from the future ({issued}); check the clocks")]
     FromFuture {
-        /// Who approved.
+        /// The steward who approved.
         steward: String,
-        /// When, RFC 3339.
+        /// Issue time, in RFC 3339 format.
         issued: String,
     },
-    /// It is valid for longer than the policy allows.
+    /// The approval is valid for longer than the policy allows.
     #[error(
         "the approval by {steward} is valid for longer than the {max_days} days that the policy allows"
     )]
     TooLong {
-        /// Who approved.
+        /// The steward who approved.
         steward: String,
         /// The policy's limit.
         max_days: i64,
     },
     /// The dataset is not the approved version.
     #[error(
-        "the dataset {dataset} has changed since {steward} approved the {what}: it was version {approved}, it is \
-         version {current}; the approval is void: approve the {what} again"
+        "the dataset {dataset} has changed since {steward} approved the {what}: it was version {approved}, and is \
+         now version {current}; the approval is void: approve the {what} again"
     )]
     DatasetChanged {
         /// The dataset.
         dataset: String,
-        /// Who approved.
+        /// The steward who approved.
         steward: String,
         /// `job`, `study` or `project`.
         what: &'static str,
@@ -96,9 +96,9 @@ pub enum ApprovalError {
         /// The version now.
         current: String,
     },
-    /// The dataset cannot be read, so its version is unknown. The approval holds in all other points.
+    /// The dataset cannot be read, so its version is unknown. The approval is otherwise valid.
     #[error(
-        "the dataset {dataset} cannot be read now: {problem}. Bring it back: what was approved then goes on by itself, \
+        "the dataset {dataset} cannot be read now: {problem}. Restore it: approved work then resumes automatically, \
          after a restart if the node was started meanwhile"
     )]
     DatasetUnreadable {
@@ -106,7 +106,7 @@ pub enum ApprovalError {
         dataset: String,
         /// Why it cannot be read.
         problem: VersionError,
-        /// When the approval ends, RFC 3339.
+        /// The approval's expiry time, in RFC 3339 format.
         expires: String,
     },
 }
@@ -122,7 +122,7 @@ pub enum VersionError {
     Unreadable(String),
 }
 
-/// As its message, which is what the JSON of a brief has.
+/// Serialises the error as its message, which is the form used in a brief's JSON.
 impl Serialize for VersionError {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
@@ -135,7 +135,7 @@ impl Serialize for VersionError {
 pub struct UnreadableCard {
     /// The card's dataset.
     pub dataset: String,
-    /// What is wrong with it.
+    /// The parse error.
     pub problem: CardError,
 }
 

@@ -1,10 +1,8 @@
-//! Who has agreed to what: data stewards and their approvals, decisions about jobs, pinned keys of
-//! other agencies.
+//! The agency's consent: data stewards, their approvals and other decisions, and the pinned keys of other agencies.
 //!
-//! [`judge`](judge::judge) holds a job against all of it and the policy, at the offer, before every
-//! round and before every charge. Knows no database and no clock: what was decided and what time it is
-//! are given. Approvals are believed because their signature is the registered steward's, not because
-//! they are stored.
+//! [`judge`](judge::judge) checks a job against this state and the policy at the offer, before every round and before
+//! every charge. The caller supplies the decisions and the time, so this module uses no database or clock. An approval
+//! is trusted because a registered steward signed it, not because it is stored.
 
 mod agreed;
 pub mod brief;
@@ -37,14 +35,15 @@ pub use studies::{Standing, StudyCase, standing};
 pub use unseen::MadeColumns;
 pub use validity::{ANY_VERSION, SHOW_HINT};
 
-/// Most requests that may wait at a node, and most studies: an aggregator cannot fill the disk with offers.
+/// Maximum number of pending job requests, and separately of studies, so that an aggregator cannot fill the disk with
+/// offers.
 pub const MAX_WAITING: usize = 100;
 
-/// Who ends a study that is over before its last day. No account and no steward can be called so.
-/// It is stored and read back: never reword it.
+/// The actor recorded when a study ends before its last day. No user account or steward can have this name. It is
+/// stored and read back: never reword it.
 pub(crate) const AGGREGATOR: &str = "the aggregator";
 
-/// What this agency's people have decided so far.
+/// The stewards, decisions and pinned keys of this agency.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Consent {
     /// The data stewards who have registered a key file, and its public key.
@@ -53,16 +52,16 @@ pub struct Consent {
     pub passkeys: BTreeMap<String, Passkey>,
     /// The newest decision about each job and each study, by its hash in hex.
     pub decisions: BTreeMap<String, Decision>,
-    /// By the same hashes the last time that somebody said no. That ends a job for good. With a study it stands, whoever says yes
-    /// later: from then on only enough approvals let its jobs run, and no automatic bounds.
+    /// The latest refusal, by job or study hash. A refusal ends a job permanently. For a study it remains on record
+    /// after later approvals: its jobs then need enough approvals, and automatic approval no longer applies.
     pub refusals: BTreeMap<String, Decision>,
-    /// By the same hashes the newest approval of each steward, by name, that nobody has taken back since.
+    /// Each steward's latest approval that has not been revoked, by job or study hash and steward name.
     pub approvals: BTreeMap<String, BTreeMap<String, SignedApproval>>,
     /// Studies that were offered, by their hashes in hex.
     pub studies: BTreeMap<String, Study>,
     /// Fingerprints of other agencies' signing keys, by agency.
     pub peers: BTreeMap<String, String>,
-    /// By dataset the columns that its mapping makes.
+    /// The columns that each dataset's mapping derives, by dataset.
     pub made: BTreeMap<String, MadeColumns>,
 }
 
@@ -70,56 +69,56 @@ pub struct Consent {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "decision", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Decision {
-    /// A steward has signed.
+    /// A steward signed an approval.
     Approved {
-        /// What, by whom, until when.
+        /// The signed statement.
         approval: SignedApproval,
     },
-    /// Somebody said no.
+    /// The request was denied.
     Denied {
-        /// Who.
+        /// The person who decided.
         by: String,
-        /// When, RFC 3339.
+        /// Time of the decision, in RFC 3339 format.
         at: String,
-        /// Why.
+        /// The reason, which stays at the agency.
         reason: String,
-        /// What the requester is told. Unlike the reason, it leaves the agency.
+        /// A message for the requester. Unlike the reason, it leaves the agency.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         message: Option<String>,
     },
-    /// Somebody took an approval back.
+    /// The approval was revoked.
     Revoked {
-        /// Who.
+        /// The person who decided.
         by: String,
-        /// When, RFC 3339.
+        /// Time of the decision, in RFC 3339 format.
         at: String,
-        /// Why.
+        /// The reason, which stays at the agency.
         reason: String,
-        /// What the requester is told. Unlike the reason, it leaves the agency.
+        /// A message for the requester. Unlike the reason, it leaves the agency.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         message: Option<String>,
     },
-    /// One approval was taken back. Those of others go on.
+    /// One steward's approval was withdrawn. Other stewards' approvals remain valid.
     Withdrawn {
-        /// Whose it was.
+        /// The steward who gave the approval.
         steward: String,
-        /// Who took it back.
+        /// The person who withdrew it.
         by: String,
-        /// When, RFC 3339.
+        /// Time of the decision, in RFC 3339 format.
         at: String,
-        /// Why.
+        /// The reason given.
         reason: String,
     },
 }
 
 impl Consent {
-    /// Takes the next decision about a job or a study. Whoever says no says it for the agency: that ends every approval
-    /// before it.
+    /// Applies a decision about a job or study. A denial or revocation speaks for the whole agency and cancels all
+    /// earlier approvals.
     pub fn decide(&mut self, hash: &str, decision: Decision) {
         let approvals = self.approvals.entry(hash.to_owned()).or_default();
         match &decision {
             Decision::Approved { approval } => {
-                // One that cannot be read is kept to say so.
+                // An unreadable approval is kept so that the problem can be reported.
                 let steward = approval.read().map(|read| read.steward).unwrap_or_default();
                 approvals.insert(steward, approval.clone());
             }
@@ -161,12 +160,12 @@ impl Consent {
         }
     }
 
-    /// What the requester of a job or a study is told with its last refusal; empty if nothing.
+    /// Returns the message for the requester from the latest refusal of a job or study, or an empty string.
     pub fn refusal_message(&self, hash: &str) -> &str {
         self.refusals.get(hash).and_then(Decision::message).unwrap_or_default()
     }
 
-    /// Forgets a study, with all that was decided about it.
+    /// Removes a study and all decisions about it.
     pub fn forget(&mut self, hash: &str) {
         self.studies.remove(hash);
         self.decisions.remove(hash);
@@ -174,37 +173,37 @@ impl Consent {
         self.approvals.remove(hash);
     }
 
-    /// Who said no to a job or a study last, when and why, whatever was decided since.
+    /// Describes the latest refusal of a job or study (actor, time and reason), regardless of later decisions.
     pub fn refusal(&self, hash: &str) -> Option<String> {
         self.refusals.get(hash).and_then(Decision::refusal)
     }
 
-    /// Of a study the same if nobody's approval has come since, or is left; or if it has ended.
+    /// Describes a study's latest refusal if it has no later approval left, or if the study has ended.
     pub fn refused(&self, hash: &str) -> Option<String> {
         let is_approved = self.approvals_of(hash).next().is_some();
         self.refusal(hash).filter(|_| !is_approved || self.has_ended(hash))
     }
 
-    /// Whether a study is over before its last day: whoever asked for it has closed it, or has no access any more. No
-    /// approval brings it back.
+    /// Returns whether a study ended before its last day, because the requester closed it or lost access. No approval
+    /// can reopen it.
     pub fn has_ended(&self, hash: &str) -> bool {
         use Decision::{Denied, Revoked};
         matches!(self.refusals.get(hash), Some(Denied { by, .. } | Revoked { by, .. }) if by == AGGREGATOR)
     }
 
-    /// Why a study waits, with the refusal that stands against it.
+    /// Prefixes the reason why a study is waiting with its latest refusal, if any.
     fn with_refusal(&self, hash: &str, why: String) -> String {
         self.refusal(hash).map(|no| format!("{no}; {why}")).unwrap_or(why)
     }
 
-    /// The approvals of a job or a study that nobody has taken back, whether they still hold or not.
+    /// Returns the approvals of a job or study that have not been revoked, including those that are no longer valid.
     pub fn approvals_of(&self, hash: &str) -> impl Iterator<Item = &SignedApproval> {
         self.approvals.get(hash).into_iter().flat_map(BTreeMap::values)
     }
 }
 
 impl Decision {
-    /// Who said no, when and why; `None` if nobody did.
+    /// Describes a denial or revocation (actor, time and reason). Returns `None` for other decisions.
     pub fn refusal(&self) -> Option<String> {
         match self {
             Self::Approved { .. } | Self::Withdrawn { .. } => None,
@@ -217,7 +216,7 @@ impl Decision {
         }
     }
 
-    /// What the requester is told with a refusal, if anything.
+    /// Returns the refusal's message for the requester, if any.
     pub fn message(&self) -> Option<&str> {
         match self {
             Self::Denied { message, .. } | Self::Revoked { message, .. } => message.as_deref(),
@@ -225,7 +224,7 @@ impl Decision {
         }
     }
 
-    /// The reason of this decision together with its message, for the agency's own people and records.
+    /// Combines the decision's reason and message, for the agency's own staff and logs.
     pub fn with_message(&self, reason: &str) -> String {
         match self.message() {
             None => reason.to_owned(),
@@ -238,9 +237,9 @@ impl Decision {
 /// A registered steward.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StewardRow {
-    /// Their name.
+    /// The steward's name.
     pub name: String,
-    /// Their key.
+    /// The steward's public key.
     pub key: VerifyingKey,
     /// When they were registered, RFC 3339.
     pub added: String,
@@ -266,16 +265,16 @@ pub struct PeerRow {
     pub agency: String,
     /// Fingerprint of its signing key.
     pub fingerprint: String,
-    /// How it came here: `operator`, or `first use in job HASH`.
+    /// The origin of the pin: `operator`, or `first use in job HASH`.
     pub how: String,
-    /// When, RFC 3339.
+    /// Time of pinning, in RFC 3339 format.
     pub added: String,
 }
 
-/// Whether a text can be a steward's name: it is in logs, statements and commands.
+/// Validates a steward's name, which appears in logs, statements and commands.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Fails if the name is empty, is too long or has an unsupported character.
 pub fn check_name(name: &str) -> Result<(), InvalidName> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "._@-".contains(c);
     if name.is_empty() || name.len() > MAX_NAME || !name.chars().all(plain) {

@@ -1,7 +1,7 @@
-//! Pinned signing keys of other agencies against the roster of a job.
+//! Checks a job's roster against the pinned signing keys of other agencies.
 //!
-//! Masks and noise protect against the aggregator only if most keys of a roster are real agencies'.
-//! Here the agency's own list says which they are.
+//! Masks and noise protect against the aggregator only if most keys in the roster belong to real agencies. The agency's
+//! own list of pins identifies those keys.
 
 use tributary_job::{Manifest, RosterEntry};
 use tributary_secagg::VerifyingKey;
@@ -10,10 +10,10 @@ use super::Consent;
 use super::error::InvalidFingerprint;
 use crate::policy::RosterTrust;
 
-/// What this agency knows of one member of a roster.
+/// The pin status of one roster member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Pin {
-    /// It is this agency itself.
+    /// The member is this agency.
     Own,
     /// Its key is the pinned one.
     Pinned,
@@ -35,23 +35,23 @@ pub struct NewPin {
     pub fingerprint: String,
 }
 
-/// A roster that is not believed, in words for the operator.
+/// The problems with an untrusted roster, as messages for the operator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the roster has keys that this agency does not know: {problems}. Compare them with those agencies \
-     through another channel than the aggregator; then `agency-node peers add AGENCY FINGERPRINT` (after \
-     `agency-node peers remove` where a key was replaced)",
+    "the roster has keys that this agency does not know: {problems}. Compare them with those agencies through a \
+     channel other than the aggregator; then `agency-node peers add AGENCY FINGERPRINT` (after `agency-node peers \
+     remove` where a key was replaced)",
     problems = .0.join("; ")
 )]
 pub struct RosterProblem(pub Vec<String>);
 
-/// Fingerprint of a roster member's key; the key's own text if it is none.
+/// Returns the fingerprint of a roster member's key, or the key's text if it is invalid.
 pub fn fingerprint_of(entry: &RosterEntry) -> String {
     VerifyingKey::from_hex(&entry.signing_key)
         .map_or_else(|_| entry.signing_key.clone(), |key| key.fingerprint())
 }
 
-/// What is known of a member.
+/// Returns the pin status of a roster member.
 pub fn pin_of(consent: &Consent, own: &str, entry: &RosterEntry) -> Pin {
     if entry.agency == own {
         return Pin::Own;
@@ -63,10 +63,10 @@ pub fn pin_of(consent: &Consent, own: &str, entry: &RosterEntry) -> Pin {
     }
 }
 
-/// Checks a roster; returns what is to be pinned if the job is accepted.
+/// Checks a roster, and returns the keys to pin if the job is accepted.
 ///
 /// # Errors
-/// Who is unknown or has another key than the pinned one.
+/// Lists the members that are unknown or whose key differs from the pinned one.
 pub fn check(
     trust: RosterTrust,
     consent: &Consent,
@@ -80,7 +80,7 @@ pub fn check(
             (Pin::Own | Pin::Pinned, _) | (Pin::Unknown, RosterTrust::Aggregator) => {}
             (Pin::Unknown, RosterTrust::FirstUse) => new.push(NewPin { agency, fingerprint }),
             (Pin::Unknown, RosterTrust::Pinned) => {
-                problems.push(format!("{agency} with {fingerprint}, of which nothing is pinned"));
+                problems.push(format!("{agency} with {fingerprint}, for which no key is pinned"));
             }
             (Pin::Other { pinned }, _) => {
                 problems.push(format!("{agency} with {fingerprint}, but {pinned} is pinned"));
@@ -90,10 +90,10 @@ pub fn check(
     if problems.is_empty() { Ok(new) } else { Err(RosterProblem(problems)) }
 }
 
-/// Reads a fingerprint, or a key in hex, as people write it.
+/// Parses a fingerprint or a hex signing key that a user entered.
 ///
 /// # Errors
-/// What it should be.
+/// Fails if the text has neither format.
 pub fn parse_fingerprint(text: &str) -> Result<String, InvalidFingerprint> {
     if let Ok(key) = VerifyingKey::from_hex(text) {
         return Ok(key.fingerprint());

@@ -1,7 +1,7 @@
-//! Whether this agency is in a project, and whether the project covers a job or a study that names it.
+//! Decides whether this agency has joined a project, and whether the project covers a job or study that names it.
 //!
-//! An agency joins with a dataset, by approving the project's charter for it as a study is approved. That lets nothing
-//! run: it is needed besides whatever else a job needs. Who is a member of a project only the aggregator knows.
+//! An agency joins with one dataset by approving the project's charter, in the same way as a study. Joining authorises
+//! no job; it is an additional requirement. Only the aggregator knows which users are members.
 
 use time::OffsetDateTime;
 use tributary_job::catalogue::Study;
@@ -13,7 +13,7 @@ use super::studies::{Standing, StudyCase, standing};
 use crate::book::project_key;
 use crate::policy;
 
-/// Where and when it is asked.
+/// The agency, dataset and time for which membership is checked.
 struct Here<'a> {
     agency: &'a str,
     dataset: &'a str,
@@ -21,7 +21,7 @@ struct Here<'a> {
     dataset_version: &'a dyn Fn() -> Result<String, VersionError>,
 }
 
-/// The charters of a project for a dataset, with their hashes. A node takes no second one.
+/// Returns a project's charters for a dataset, with their hashes. A node accepts only one.
 pub fn charters<'a>(
     consent: &'a Consent,
     project: &str,
@@ -36,7 +36,7 @@ pub fn charters<'a>(
 /// Checks a job against the project that it names.
 ///
 /// # Errors
-/// The verdict, if the job may not run now whoever approves it.
+/// Returns the verdict if the job may not run now, regardless of its own approvals.
 pub(super) fn admit(
     policy: &policy::Approval,
     consent: &Consent,
@@ -48,7 +48,7 @@ pub(super) fn admit(
     let outside = |why: String| Err(Verdict::Outside(format!("the job's project {project} {why}")));
     let here = Here { agency, dataset, now, dataset_version };
     let Some((charter, stands)) = membership(policy, consent, project, &here) else {
-        return outside(format!("is not known here with the dataset {dataset}, or is long over"));
+        return outside(format!("is not known here with the dataset {dataset}, or ended long ago"));
     };
     let waits = match stands {
         Standing::Approved { .. } => None,
@@ -62,23 +62,23 @@ pub(super) fn admit(
     let is_out = |agency: &&String| !charter.agencies.contains(agency);
     if let Some(other) = spec.agencies.iter().find(is_out).filter(|_| !charter.agencies.is_empty())
     {
-        return outside(format!("is without {other}, which the job names"));
+        return outside(format!("does not include {other}, which the job names"));
     }
     if !spec.privacy.mode.is_private() {
-        let why = "has a limit in epsilon, and a job without differential privacy keeps to none";
+        let why = "has an epsilon limit, which a job without differential privacy cannot meet";
         return outside(why.to_owned());
     }
     let committed = (case.of_study)(&project_key(project));
     if let Some(committed) = committed.filter(|committed| *committed > charter.epsilon) {
         return outside(format!(
-            "may take epsilon {} of the budget of {dataset}; with this job it would come to {committed:.3}",
+            "may spend epsilon {} of the budget of {dataset}; with this job it would come to {committed:.3}",
             charter.epsilon
         ));
     }
     waits.map_or(Ok(()), Err)
 }
 
-/// How a study stands because of its project, or of the lack of one; `None` if nothing follows from that.
+/// Returns the status that a study's project, or its lack of one, imposes on it, or `None` if there is no restriction.
 pub(super) fn against(
     policy: &policy::Approval,
     consent: &Consent,
@@ -86,7 +86,7 @@ pub(super) fn against(
 ) -> Option<Standing> {
     let StudyCase { agency, now, dataset_version, study, .. } = *case;
     let Some(project) = &study.project else {
-        let why = "it names no project, and the policy demands one (`approval.project_required`)";
+        let why = "it names no project, and the policy requires one (`approval.project_required`)";
         return policy.project_required.then(|| Standing::Refused(why.to_owned()));
     };
     if study.charter {
@@ -96,7 +96,7 @@ pub(super) fn against(
     let said = |why: &str| format!("its project {project}: {why}");
     Some(match membership(policy, consent, project, &here).map(|(_, stands)| stands) {
         Some(Standing::Approved { .. } | Standing::Unreadable { .. }) => return None,
-        // Its charter may be on the way.
+        // The project's charter may still arrive.
         None => Standing::Waits(said("the aggregator has not offered it")),
         Some(Standing::Waits(why)) => Standing::Waits(said(&why)),
         Some(Standing::Refused(why) | Standing::Excluded(why) | Standing::Over(why)) => {
@@ -105,7 +105,8 @@ pub(super) fn against(
     })
 }
 
-/// The charter of a project, and how it stands. If there are several all the same, none makes up for a no to another.
+/// Returns a project's charter and its status. If there are several, the most restrictive status wins, so an approval
+/// cannot override a refusal.
 fn membership<'a>(
     policy: &policy::Approval,
     consent: &'a Consent,

@@ -1,7 +1,8 @@
-//! What an approval covers that somebody gave without the job: that of its study, or bounds of the policy.
+//! The limits of approvals that are given without seeing the job: those of a study, and the policy's automatic
+//! approval.
 //!
-//! Either something else bounds a field of a job, or only a reader could object to it, and then a data steward reads that
-//! very job. The guide has the same list.
+//! Each field of a job is either bounded by some other rule or needs human review, in which case a data steward must
+//! read that specific job. The approval guide has the same list.
 
 use std::fmt;
 
@@ -9,65 +10,65 @@ use tributary_job::JobSpec;
 use tributary_job::card::CardSpec;
 use tributary_job::spec::BoundsFrom;
 
-/// What only somebody who reads the job could object to.
+/// A property of a job that requires review by a data steward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Objection {
-    /// It brings a network of its own.
+    /// The job supplies a custom network.
     Network,
-    /// It learns numbers without noise.
+    /// The job learns numeric targets without noise.
     Numbers,
-    /// It learns classes without noise.
+    /// The job learns class labels without noise.
     Labels,
-    /// It is an analysis without noise.
+    /// The job is an analysis without noise.
     ExactAnalysis,
-    /// It is a regression with a term for each agency.
+    /// The job is a regression with a term for each agency.
     AgencyEffects,
-    /// Its bounds and values were read from a table, so epsilon does not cover them.
+    /// The job's bounds and values were read from a table, so epsilon does not cover them.
     TableBounds,
-    /// The documents of its model name the agencies.
+    /// The model's documents name the agencies.
     Names,
-    /// The documents of its model have words of its author's about it.
+    /// The model's documents contain free text by the job's author.
     Words,
 }
 
 impl fmt::Display for Objection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Network => "the job brings a network of its own",
+            Self::Network => "the job uses a custom network",
             Self::Numbers => {
-                "the job learns numbers without noise, which can give single records away"
+                "the job learns a numeric target without noise, which can reveal individual records"
             }
             Self::Labels => {
-                "the job learns without noise, which can give the labels of single records away"
+                "the job learns without noise, which can reveal the labels of individual records"
             }
-            Self::ExactAnalysis => "the analysis has no noise, which can give single records away",
+            Self::ExactAnalysis => "the analysis has no noise, which can reveal individual records",
             Self::AgencyEffects => "the result has an estimate for this agency, beside its name",
             Self::TableBounds => "the job's bounds and values were read from a table, and epsilon does not cover them",
             Self::Names => "the documents of its model name this agency",
             Self::Words => {
-                "the documents of its model speak for it or of agencies, in words that nobody here has read"
+                "the model's documents have unreviewed text that speaks for this agency or mentions agencies"
             }
         })
     }
 }
 
-/// What nobody may let pass who has not read the job. `knows_network`: whoever set the bounds, or approved the study, did so
-/// for its network, too.
+/// Returns the first property of a job that requires review. `knows_network` states that the automatic bounds or the
+/// study's approval also cover the job's network.
 pub(super) fn objection(spec: &JobSpec, knows_network: bool) -> Option<Objection> {
-    // Named one by one, so that the compiler asks about a new one.
+    // Destructure exhaustively, so that a new field causes a compile error.
     let JobSpec {
         // A label in lists and logs.
         name: _,
-        // Its author's words, which change nothing that is computed: but for what they say in the name of agencies.
+        // Free text that affects no computation. It needs review only if it mentions agencies.
         description,
-        // The policy's pinned keys, and how few of them it lets a sum have.
+        // Bounded by the pinned keys and the policy's minimum number of agencies in a sum.
         agencies,
-        // That of the study, or one that the policy lists.
+        // Must be the study's dataset or one that the policy lists.
         dataset: _,
-        // Columns are those of the card or the study, and noise hides each record: but for numbers that are learned without,
-        // and bounds from a table.
+        // The card or the study limits the columns, and noise hides each record. Numeric targets without noise, and
+        // bounds read from a table, need review.
         data: _,
-        // Families and sizes are the policy's: but for a network that the job brings.
+        // The policy limits model families and sizes. A custom network needs review.
         model,
         // The policy's limits on rounds, passes, memory and disk.
         training: _,
@@ -76,23 +77,23 @@ pub(super) fn objection(spec: &JobSpec, knows_network: bool) -> Option<Objection
         // Operations that a study or the policy has to name.
         evaluation: _,
         fairness: _,
-        // The same: but for an analysis without noise, or with a term for each agency.
+        // Likewise. An analysis without noise, or with a term for each agency, needs review.
         query,
         // Leaves records out of training, by a column of `data`.
         repair: _,
         card,
-        // The policy's fewest survivors and colluders.
+        // Bounded by the policy's minimum numbers of survivors and colluders.
         secure_aggregation: _,
-        // Have approvals of their own.
+        // These have their own approvals.
         study: _,
         project: _,
-        // Nothing that a manifest has.
+        // Not part of a manifest.
         open: _,
     } = spec;
     let (mut names, mut speaks) =
         (false, agencies.iter().any(|agency| has_word(description, agency)));
     if let Some(CardSpec { intended_use, limits, name_agencies }) = card {
-        // Whoever is given the model reads them as what its makers say, and these are the agencies.
+        // Recipients of the model read these texts as statements by its makers, which are the agencies.
         speaks |= intended_use.is_some() || limits.is_some();
         names = *name_agencies;
     }
@@ -113,7 +114,8 @@ pub(super) fn objection(spec: &JobSpec, knows_network: bool) -> Option<Objection
     objections.into_iter().find_map(|(is_so, objection)| is_so.then_some(objection))
 }
 
-/// Whether a text has this name as a word, in capitals or not. A single letter is a word of its own.
+/// Returns whether a text contains a name as a whole word, ignoring case. Single-letter names never match, because they
+/// are ordinary words.
 fn has_word(text: &str, name: &str) -> bool {
     if name.chars().nth(1).is_none() {
         return false;

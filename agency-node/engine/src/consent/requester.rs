@@ -1,4 +1,5 @@
-//! Who asks for a job or a study, by the aggregator's word. It is for data stewards to read: no verdict depends on it.
+//! The requester of a job or study, as reported by the aggregator. This only informs data stewards; no decision depends
+//! on it.
 
 use serde::{Deserialize, Serialize};
 use tributary_job::spec::printable;
@@ -13,10 +14,10 @@ pub struct Requester {
     pub details: Vec<PersonDetails>,
 }
 
-/// What one party says about a person. Fields that it does not know are empty.
+/// One party's description of a person. Unknown fields are empty.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersonDetails {
-    /// The issuer of the sign-in provider that says it; `None` if an operator of the aggregator has entered it.
+    /// The issuer of the sign-in provider that supplied the details; `None` if an aggregator operator entered them.
     pub provider: Option<String>,
     /// The full name.
     pub full_name: String,

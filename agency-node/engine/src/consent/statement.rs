@@ -1,7 +1,7 @@
-//! What a data steward signs: this job, on this version of this dataset, at this agency, until then.
+//! The approval statement that a data steward signs. It names the job, dataset version, agency and expiry time.
 //!
-//! Canonical JSON, whose hash is signed by an Ed25519 key file or is the challenge of a passkey's assertion. Nothing in it is
-//! negotiable: another job, dataset, version or agency is another statement.
+//! The statement is canonical JSON. Its hash is signed with an Ed25519 key file, or is the challenge of a passkey
+//! assertion. A different job, dataset, version or agency requires a new statement.
 
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
@@ -14,7 +14,7 @@ use super::passkey::{Passkey, PasskeyError, SignedData};
 /// Version of the format.
 const VERSION: u32 = 1;
 
-/// Longest statement that is read, bytes.
+/// Maximum size of a statement, in bytes.
 const MAX_BYTES: usize = 1 << 16;
 
 /// The statement.
@@ -23,25 +23,25 @@ const MAX_BYTES: usize = 1 << 16;
 pub struct Approval {
     /// Version of the format.
     pub version: u32,
-    /// The agency whose data it is.
+    /// The agency that holds the data.
     pub agency: String,
     /// The job's hash, hex.
     pub job: String,
     /// The dataset.
     pub dataset: String,
-    /// Version of the dataset, as the node names it.
+    /// The node's version identifier for the dataset.
     pub dataset_version: String,
     /// The steward.
     pub steward: String,
     /// When it was signed, RFC 3339.
     pub issued: String,
-    /// When it ends, RFC 3339.
+    /// Expiry time, in RFC 3339 format.
     pub expires: String,
-    /// Of a study: whether its jobs may also bring networks of their own, which nobody here has seen yet.
+    /// For a study, whether its jobs may supply custom networks that no steward has seen.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_networks: bool,
-    /// Of a job: columns that it reads and that the dataset's card hid then, so that the steward has given it these, too. What
-    /// was hidden later is in no approval; `None`: by software that did not say so.
+    /// For a job, the columns that it reads and that the dataset card hid at signing time, which the approval therefore
+    /// covers. Columns hidden later are not covered. `None` if the signing software did not record this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hidden: Option<Vec<String>>,
     /// For a passkey: random bytes in hex, so that no earlier assertion answers this statement's challenge.
@@ -57,7 +57,7 @@ pub struct SignedApproval {
     pub statement: String,
     /// The signature of the key file or of the passkey, hex.
     pub signature: String,
-    /// What a passkey has signed; `None` for a key file.
+    /// The data that a passkey signed. `None` for a key file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passkey: Option<SignedData>,
 }
@@ -68,13 +68,13 @@ pub enum StatementError {
     /// Not a statement of this version.
     #[error("the approval cannot be read: {0}")]
     Malformed(String),
-    /// Somebody else's signature, or a changed statement.
+    /// The signature is by a different key, or the statement was modified.
     #[error("the approval is not signed by the registered key of {steward}")]
     Signature {
         /// The steward that it names.
         steward: String,
     },
-    /// The passkey's assertion does not hold.
+    /// The passkey's assertion is invalid.
     #[error("the approval is not confirmed by the registered passkey of {steward}: {problem}")]
     Passkey {
         /// The steward that it names.
@@ -107,7 +107,7 @@ impl Approval {
         }
     }
 
-    /// Signs it.
+    /// Signs the statement.
     ///
     /// # Errors
     /// If it cannot be written as JSON.
@@ -143,7 +143,7 @@ impl Approval {
 }
 
 impl SignedApproval {
-    /// The statement, whoever signed it.
+    /// Parses the statement without verifying the signature.
     ///
     /// # Errors
     /// If it is not an approval, or not in canonical form.
@@ -198,7 +198,7 @@ fn digest(statement: &str) -> Digest {
     tributary_secagg::hash("tributary/approval/v1", &[statement.as_bytes()])
 }
 
-/// Reads a time as this software writes it.
+/// Parses an RFC 3339 timestamp.
 pub fn parse_time(text: &str) -> Option<OffsetDateTime> {
     OffsetDateTime::parse(text, &Rfc3339).ok()
 }

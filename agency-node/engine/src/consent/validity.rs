@@ -1,6 +1,6 @@
-//! Whether a data steward's approval holds in every point; one that does not counts as none.
+//! Validates a data steward's approval. An approval that fails any check is treated as absent.
 //!
-//! Knows jobs and studies by their hashes alone.
+//! Jobs and studies are identified only by their hashes.
 
 use time::{Duration, OffsetDateTime};
 
@@ -9,25 +9,26 @@ use super::error::{ApprovalError, VersionError};
 use super::statement::{Approval, SignedApproval, parse_time};
 use crate::policy;
 
-/// The word for the dataset's version in an approval that holds for every version. No job can have one.
+/// The dataset version in an approval that covers every version. It is not valid for a job.
 pub const ANY_VERSION: &str = "any";
 
-/// What introduces the command that shows a waiting request; its hash and a backtick follow. Web pages leave the hint out.
+/// The prefix of the command that shows a waiting request; its hash and a backtick follow. Web pages leave the hint
+/// out.
 pub const SHOW_HINT: &str = ": `agency-node study show ";
 
-/// How far an approval may lie in the future: clocks of two machines differ.
+/// Maximum time by which an approval may be dated in the future, to allow for clock skew.
 const SKEW: Duration = Duration::minutes(10);
 
-/// Why an approval lets nothing run now. Words for the operator.
+/// The reason why an approval currently authorises nothing, with a message for the operator.
 #[derive(Debug)]
 pub(super) enum Lapse {
-    /// It does not hold: a data steward has to decide.
+    /// The approval is invalid, so a data steward has to decide.
     Void(String),
-    /// Its dataset cannot be read, so that nobody can tell which version is there. It holds in all other points.
+    /// The dataset cannot be read, so its version is unknown. The approval is otherwise valid.
     Unreadable {
-        /// What is wrong, and what to do.
+        /// The problem and its remedy.
         why: String,
-        /// When the approval ends, RFC 3339.
+        /// The approval's expiry time, in RFC 3339 format.
         expires: String,
     },
 }
@@ -42,11 +43,11 @@ impl From<ApprovalError> for Lapse {
     }
 }
 
-/// What an approval has to be for.
+/// The job, study or project that an approval must match.
 pub(super) struct Subject<'a> {
     /// This agency.
     pub(super) agency: &'a str,
-    /// What it is.
+    /// The kind of subject.
     pub(super) kind: Kind,
     /// Its hash, hex.
     pub(super) hash: &'a str,
@@ -54,19 +55,19 @@ pub(super) struct Subject<'a> {
     pub(super) dataset: &'a str,
     /// As [`Case::now`](super::Case::now).
     pub(super) now: Option<OffsetDateTime>,
-    /// Columns that it reads and that the dataset's card hides; none of a study, which covers no such column.
+    /// Columns that the job reads and the dataset card hides. Empty for a study, which never covers such columns.
     pub(super) hidden: Vec<String>,
     /// As [`Case::dataset_version`](super::Case::dataset_version).
     pub(super) dataset_version: &'a dyn Fn() -> Result<String, VersionError>,
 }
 
-/// What can be approved.
+/// The kinds of subject that can be approved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Job,
-    /// Also for every version of its dataset.
+    /// A study, which may also be approved for every version of its dataset.
     Study,
-    /// As a study.
+    /// A project, which is approved like a study.
     Project,
 }
 
@@ -81,12 +82,12 @@ impl Kind {
 }
 
 impl Subject<'_> {
-    /// Whether somebody is registered who may decide about it.
+    /// Returns whether any registered steward may decide about the subject.
     pub(super) fn has_stewards(&self, policy: &policy::Approval, consent: &Consent) -> bool {
         policy.stewards_of(self.dataset).any(|name| consent.is_registered(name))
     }
 
-    /// For whom it waits that nobody has approved, and what they can do.
+    /// Describes which stewards a subject without approvals is waiting for, and the next step.
     pub(super) fn nobody_yet(&self, policy: &policy::Approval, consent: &Consent) -> String {
         let may: Vec<_> = policy.stewards_of(self.dataset).collect();
         let registered = self.has_stewards(policy, consent);
@@ -109,10 +110,10 @@ impl Subject<'_> {
         }
     }
 
-    /// Whether an approval holds.
+    /// Validates an approval.
     ///
     /// # Errors
-    /// The first point in which it does not.
+    /// Returns the first check that fails.
     pub(super) fn check(
         &self,
         policy: &policy::Approval,
@@ -122,10 +123,10 @@ impl Subject<'_> {
         self.approved(policy, consent, signed).map(drop)
     }
 
-    /// The approval, if it holds.
+    /// Validates an approval and returns its statement.
     ///
     /// # Errors
-    /// The first point in which it does not.
+    /// Returns the first check that fails.
     pub(super) fn approved(
         &self,
         policy: &policy::Approval,

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use super::ContributionError;
 
-/// Returns the vector of the round that follows `state`, and uses the noise up.
+/// Returns the vector of the round that follows `state`, and consumes the noise.
 ///
 /// # Errors
 /// If the job is no analysis, or the plan has noise and none is given.

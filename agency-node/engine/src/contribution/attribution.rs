@@ -1,4 +1,4 @@
-//! A round of attribution: what this agency's own records do to a gap between two groups.
+//! The attribution round, which estimates the influence of this agency's records on the gap between two groups.
 
 use tributary_data::Dataset;
 use tributary_dp::Unit;
@@ -13,7 +13,7 @@ use super::{Contribution, ContributionError, RoundInput, Sum, comparing, explain
 pub(super) struct Attribution;
 
 impl Contribution for Attribution {
-    /// Over the records that the model was trained on, into this agency's own coordinates.
+    /// Sums over the training records, into this agency's own coordinates.
     fn sum(&self, at: &mut RoundInput<'_>) -> Result<Sum, ContributionError> {
         let (job, own) = at.job()?;
         let scores = Scores::of(job, at.state).ok_or(ContributionError::MissingGapDirection)?;
@@ -35,28 +35,29 @@ impl Contribution for Attribution {
     fn leaves(&self, _: &Plan, operation: &OperationPlan) -> String {
         let unit = if operation.unit == Unit::Person { "person" } else { "record" };
         format!(
-            "if the model does not pass: NUMBERS ABOUT THIS AGENCY ALONE, which the whole federation and whoever has the \
-             job's evidence see beside its name: how its records moved the gap between two groups, and how many it has of \
-             each group with which label. Noise limits what they tell of a single {unit}, and does not hide the agency (up to {} attempts)",
+            "if the model does not pass: NUMBERS ABOUT THIS AGENCY ALONE, which the whole federation and anyone with \
+             the job's evidence see beside its name: how its records moved the gap between two groups, and how many \
+             it has of each group with which label. Noise limits what they reveal about a single {unit}, and does \
+             not hide the agency (up to {} attempts)",
             operation.attempts
         )
     }
 }
 
-/// What a record does to the gap.
+/// One record's influence on the gap.
 pub struct Scored {
-    /// Its place among the records.
+    /// The record's row index.
     pub row: u32,
     /// Its [`Scores::score`].
     pub score: f64,
-    /// How often it counts: as often as training keeps such records, and all records of a person once together.
+    /// The record's weight: the probability that training keeps it, divided by the number of records of its person.
     pub share: f64,
 }
 
-/// The records of a table that the model was trained on, for the table's owner alone.
+/// Scores each training record of a table. The result is only for the table's owner.
 ///
 /// # Errors
-/// If the job has had no round that says in which direction the gap lies, or the table is not the job's.
+/// Fails if the job has had no direction round, or the table does not match the job.
 pub fn scores_of_each(
     job: &Job,
     state: &ModelState,

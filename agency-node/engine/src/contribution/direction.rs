@@ -1,4 +1,4 @@
-//! A round of direction: how a gap between two groups moves with what the model was trained on.
+//! The direction round, which estimates how the gap between two groups depends on the training data.
 
 use tributary_job::{OperationPlan, Plan, fairness};
 
@@ -7,7 +7,7 @@ use super::{Contribution, ContributionError, RoundInput, Sum, comparing, explain
 pub(super) struct Direction;
 
 impl Contribution for Direction {
-    /// Over all records, also those that are held out: see [`fairness::Direction::add_training`].
+    /// Sums over all records, including held-out ones: see [`fairness::Direction::add_training`].
     fn sum(&self, at: &mut RoundInput<'_>) -> Result<Sum, ContributionError> {
         let (job, _) = at.job()?;
         let direction = fairness::Direction::of(job, at.state);

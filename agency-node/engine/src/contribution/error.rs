@@ -1,10 +1,11 @@
-//! Why a node cannot compute its vector for a round.
+//! Errors in computing a node's contribution to a round.
 
 use tributary_data::sums::ClipNormError;
 use tributary_dp::DpError;
 use tributary_training::TrainerError;
 
-/// Why there is no vector. The text stays at the agency: a trainer's message may name anything on its machine.
+/// A failure to compute a contribution. The text stays at the agency: a trainer's message may name anything on its
+/// machine.
 #[derive(Debug, thiserror::Error)]
 pub enum ContributionError {
     /// The trainer failed, or refused a batch.
@@ -35,33 +36,33 @@ pub enum ContributionError {
     #[error("a round that compares groups, without its job")]
     MissingJob,
     /// The state has no gap between groups to explain.
-    #[error("a round about a gap that there is not")]
+    #[error("the round needs a gap between groups, but the state has none")]
     MissingGap,
     /// The state lacks the gap's direction.
-    #[error("a round about a gap whose direction nobody knows")]
+    #[error("the round needs the gap's direction, but the state has none")]
     MissingGapDirection,
     /// The agency's personal tensors are absent or do not fit.
     #[error("a round without this agency's own tensors")]
     MissingPersonalTensors,
     /// The trained model does not fit the job's layout.
-    #[error("the trainer's model has another length than the job's")]
+    #[error("the trainer's model and the job's model differ in length")]
     ModelLength,
     /// The trainer's gradient sums have different lengths.
     #[error("the trainer's sums differ in length")]
     GradientLength,
-    /// A question was treated as a round over records.
-    #[error("a question has whole sums, which are counted before its round")]
+    /// A query was treated as a round over records.
+    #[error("a query's sums are computed before its round, not during it")]
     QuestionAsRound,
     /// The vector does not have the planned length.
-    #[error("a vector of {found} coordinates, the plan says {planned}")]
+    #[error("the vector has {found} coordinates, but the plan requires {planned}")]
     VectorLength {
         /// Coordinates of the vector.
         found: usize,
         /// Coordinates in the plan.
         planned: u32,
     },
-    /// A question does not have the planned number of sums.
-    #[error("{found} sums, the plan says {planned}")]
+    /// A query does not have the planned number of sums.
+    #[error("there are {found} sums, but the plan requires {planned}")]
     SumCount {
         /// Sums that were counted.
         found: usize,

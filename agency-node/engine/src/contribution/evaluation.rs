@@ -10,7 +10,7 @@ use super::{Contribution, ContributionError, RoundInput, Sum, mean};
 pub(super) struct Evaluation;
 
 impl Contribution for Evaluation {
-    /// An agency as one unit is the mean of its records.
+    /// If the privacy unit is the agency, the contribution is the mean over its records.
     fn sum(&self, at: &mut RoundInput<'_>) -> Result<Sum, ContributionError> {
         let held = at.sample()?;
         let RoundInput { operation, data, persons, whole, state, .. } = *at;

@@ -1,4 +1,4 @@
-//! A round of fairness: counts of held-out records by group, label and prediction.
+//! A fairness round, which counts held-out records by group, label and prediction.
 
 use tributary_job::fairness::Cells;
 use tributary_job::{OperationPlan, Plan};
@@ -26,8 +26,8 @@ impl Contribution for Fairness {
 
     fn leaves(&self, _: &Plan, operation: &OperationPlan) -> String {
         format!(
-            "one masked vector of {} counts of held-out records by group, label and prediction (up to {} attempts); by \
-             their sum everybody judges whether the model treats groups alike",
+            "one masked vector of {} counts of held-out records by group, label and prediction (up to {} attempts); \
+             all parties use their sum to check the fairness gate",
             operation.vector_len, operation.attempts
         )
     }

@@ -10,13 +10,13 @@ use tributary_training::{Batch, ChosenUnits, ClippedSum, Rows, Trainer};
 use super::ContributionError;
 use super::Sum;
 
-/// The sum over groups of units, so that a large batch is never in memory as a whole.
+/// Sums clipped gradients in chunks of units, so that a large batch is never entirely in memory.
 ///
-/// The tree of additions is one level deeper than the trainer's: within a microbatch, over the
-/// microbatches of a group, over groups, which is what `table_float_error` bounds.
+/// The summation tree is one level deeper than the trainer's: within a microbatch, over a chunk's microbatches, and
+/// over chunks. `table_float_error` bounds its rounding error.
 ///
 /// # Errors
-/// From the trainer.
+/// Returns errors of the trainer.
 pub(crate) fn clipped_gradients(
     operation: &OperationPlan,
     persons: Option<&Persons>,
@@ -45,7 +45,7 @@ pub(crate) fn clipped_gradients_within(
     of_groups(operation, data, trainer, state, groups)
 }
 
-/// The same, of a sample that is in groups already.
+/// Sums the clipped gradients of a sample that is already split into chunks.
 ///
 /// # Errors
 /// From the trainer.
@@ -58,7 +58,7 @@ pub(super) fn of_groups(
 ) -> Result<Sum, ContributionError> {
     let clip = operation.clip_norm_at(state);
     let mut chosen = ChosenUnits::default();
-    // Others get their rows group by group.
+    // Trainers that cannot sum a whole table receive the rows chunk by chunk below.
     let whole = groups.iter().filter(|_| trainer.sums_tables());
     whole.for_each(|group| chosen.add(&group.rows, group.lengths.as_deref()));
     let kept = trainer.table_sum(&state.parameters, (data, &state.normalisation), &chosen, clip);
@@ -90,10 +90,10 @@ pub(super) fn of_groups(
     Ok(Sum { values, count, non_finite, ..Sum::default() })
 }
 
-/// Whole units that are in memory together.
+/// A chunk of complete privacy units that are held in memory together.
 pub(super) struct Group {
     pub(super) rows: Vec<u32>,
-    /// Rows of each unit; absent if each row is one.
+    /// Number of rows of each unit. `None` if each row is a unit.
     pub(super) lengths: Option<Vec<u32>>,
 }
 
@@ -111,7 +111,7 @@ impl Group {
         })
     }
 
-    /// Leaves out the records that `keeps` does not want; a unit without any is none.
+    /// Removes the records that `keeps` rejects, and any unit that becomes empty.
     pub(super) fn retain(&mut self, mut keeps: impl FnMut(u32) -> bool) {
         let Some(lengths) = &mut self.lengths else { return self.rows.retain(|row| keeps(*row)) };
         let mut rows = std::mem::take(&mut self.rows).into_iter();
@@ -124,7 +124,7 @@ impl Group {
     }
 }
 
-/// The sampled units in groups of at most [`GROUP`] rows, as many as fit.
+/// Splits the sampled units into chunks of at most [`GROUP`] rows.
 pub(super) fn groups(persons: Option<&Persons>, sample: &[u32]) -> Vec<Group> {
     let Some(persons) = persons else {
         let group = |rows: &[u32]| Group { rows: rows.to_vec(), lengths: None };
@@ -145,7 +145,7 @@ pub(super) fn groups(persons: Option<&Persons>, sample: &[u32]) -> Vec<Group> {
     out.into_iter().map(group).collect()
 }
 
-/// Half of `within` minus half of the rest: exact.
+/// Returns half of `within` minus half of the other units. The result is exact.
 pub(super) fn balance(within: usize, units: usize) -> f64 {
     within as f64 - units as f64 / 2.0
 }

@@ -1,7 +1,7 @@
-//! What a node contributes to a round: sample, clip, sum, quantise, add the noise share.
+//! A node's contribution to a round: sample, clip, sum, quantise and add the noise share.
 //!
-//! The order of the privacy argument (see `dp/`): what leaves [`make`] is the only thing derived from records that is
-//! ever sent, and only masked. Each kind of release has a file that says what records become in it.
+//! The steps follow the privacy argument (see `dp/`). The result of [`make`] is the only value derived from records
+//! that is ever sent, and it is always masked. Each kind of release has a submodule that turns records into its vector.
 
 mod analysis;
 mod attribution;
@@ -33,25 +33,25 @@ pub(crate) use self::gradients::{clipped_gradients, clipped_gradients_within};
 use self::padding::ComputedRows;
 pub(crate) use self::query::counted;
 
-/// What a node does for one kind of release.
+/// The computation for one kind of release.
 pub(crate) trait Contribution {
-    /// What the agency's units come to: clipped, before anything is rounded.
+    /// Returns the sum of the agency's clipped privacy units, before quantisation.
     ///
     /// # Errors
-    /// What does not fit together, or what the trainer says.
+    /// Fails if the inputs are inconsistent or the trainer fails.
     fn sum(&self, at: &mut RoundInput<'_>) -> Result<Sum, ContributionError>;
 
-    /// What leaves this node for it, for whoever approves the job.
+    /// Describes the data that leaves this node, for the steward who approves the job.
     fn leaves(&self, plan: &Plan, operation: &OperationPlan) -> String;
 
-    /// Rows whose gradients each attempt computes at an agency with so many, whatever is drawn; 0 if how long it takes
-    /// shows no sample.
+    /// Returns the number of rows to which each attempt is padded for a table of the given size, or 0 if the duration
+    /// reveals nothing about a sample.
     fn constant_time_rows(&self, _: &JobSpec, _: &OperationPlan, _table: u64) -> usize {
         0
     }
 }
 
-/// The one place of this crate that tells the kinds apart.
+/// Returns the computation for a kind of release. This is the only dispatch on the kind in this crate.
 pub(crate) fn of(kind: Operation) -> &'static dyn Contribution {
     match kind {
         Operation::Statistics => &statistics::Statistics,
@@ -64,27 +64,27 @@ pub(crate) fn of(kind: Operation) -> &'static dyn Contribution {
     }
 }
 
-/// What a vector is made for.
+/// The attempt for which a vector is computed.
 #[derive(Clone, Copy)]
 pub(crate) struct Attempt<'a> {
-    /// The round's kind.
+    /// The plan for this kind of round.
     pub(crate) operation: &'a OperationPlan,
     /// The job's rounds of training before this one.
     pub(crate) training_rounds_before: u32,
-    /// The job, and this agency's place in its roster: what tells groups of people apart needs both.
+    /// The job and this agency's roster index. Rounds that compare groups need both.
     pub(crate) job: Option<(&'a Job, usize)>,
     /// How many of the table's first rows the trainer has cached; at least all of them if every row costs it the same.
     pub(crate) cached_rows: usize,
 }
 
 impl<'a> From<(&'a OperationPlan, u32)> for Attempt<'a> {
-    /// Of a job that nobody names, and that tells no groups of people apart.
+    /// Creates an attempt without a job, for rounds that do not compare groups.
     fn from((operation, training_rounds_before): (&'a OperationPlan, u32)) -> Self {
         Self { operation, training_rounds_before, job: None, cached_rows: usize::MAX }
     }
 }
 
-/// What there is to compute with in one attempt.
+/// The inputs of one attempt's computation.
 pub(crate) struct RoundInput<'a> {
     operation: &'a OperationPlan,
     /// As in [`Attempt`].
@@ -92,13 +92,13 @@ pub(crate) struct RoundInput<'a> {
     /// As in [`Attempt`].
     cached_rows: usize,
     data: &'a Dataset,
-    /// Whose each record is, if not each is a unit.
+    /// The grouping of records into privacy units, unless each record is a unit.
     persons: Option<&'a Persons>,
-    /// Units from which the attempt's are drawn.
+    /// Number of privacy units from which the sample is drawn.
     units: usize,
     trainer: &'a mut dyn Trainer,
     state: &'a ModelState,
-    /// The state's parameters with the agency's own tensors in their places.
+    /// The state's shared parameters merged with the agency's personalised tensors.
     whole: &'a [f32],
     variates: Option<&'a scaffold::Variates<'a>>,
     /// Rounds of training before this one.
@@ -106,18 +106,18 @@ pub(crate) struct RoundInput<'a> {
     rng: &'a mut SecretRng,
 }
 
-/// What a node's units sum up to, before anything is rounded.
+/// The sum over a node's privacy units, before quantisation.
 #[derive(Default)]
 pub(crate) struct Sum {
     /// Clipped contributions.
     values: Vec<f64>,
-    /// Half a unit for each within the clip norm, minus half for each other one.
+    /// The sum of +1/2 for each unit within the clip norm and -1/2 for each other unit.
     count: f64,
     /// Units that count as zero because they are not finite.
     non_finite: usize,
     /// As [`Vector::rows`].
     rows: ComputedRows,
-    /// What training made of the tensors that stay at the agency.
+    /// The personalised tensors after local training.
     client_state: Option<Vec<f32>>,
 }
 
@@ -140,7 +140,7 @@ impl From<Lanes> for MaskableVector {
     }
 }
 
-/// What an agency adds to a round, noise included.
+/// An agency's contribution to a round, including noise.
 pub(crate) struct Vector {
     /// In integers of the release's scale.
     pub(crate) values: Vec<i64>,
@@ -148,12 +148,12 @@ pub(crate) struct Vector {
     pub(crate) non_finite: usize,
     /// Rows whose gradients were computed one by one. Stays at the agency.
     pub(crate) rows: ComputedRows,
-    /// What the agency keeps for itself if this vector is in a certified sum: with SCAFFOLD its control
-    /// variate, with tensors that stay there those. Never sent; absent where nothing follows from it.
+    /// The client state that takes effect if this vector is in a certified sum: the SCAFFOLD control variate or the
+    /// personalised tensors. It is never sent, and is absent if the round does not change it.
     pub(crate) client_state: Option<Vec<f32>>,
 }
 
-/// [`vector`], in lanes.
+/// Calls [`vector`] and encodes the result as lanes.
 ///
 /// # Errors
 /// As [`vector`].
@@ -173,10 +173,9 @@ pub(crate) fn make<'a>(
     Ok(MaskableVector { lanes, non_finite, rows, client_state })
 }
 
-/// Makes the vector and uses the noise up. The plan's unit is what is sampled and clipped; persons need
-/// a table that says whose each record is. An empty sample still gives zeros plus noise: whether
-/// anything was drawn must not show. `client_state` is what the agency keeps for itself, which SCAFFOLD
-/// and models with tensors that stay there need.
+/// Computes the contribution and consumes the noise. The plan's privacy unit is sampled and clipped; if it is a person,
+/// the table needs a person column. An empty sample still gives zeros plus noise, which hides that it was empty.
+/// SCAFFOLD and personalised models need `client_state`.
 ///
 /// # Errors
 /// If plan, state, table and noise do not fit together, or the trainer fails.
@@ -197,16 +196,16 @@ pub(crate) fn vector(
     }
     let variates = scaffold::Variates::of(operation, round, state, client_state)?;
     let whole = personal::whole(operation, state, client_state)?;
-    // A table with persons leaves out what is beyond a person's maximum; one record more could push
-    // another one out, which a release that protects single records does not cover.
+    // A table grouped by person drops records beyond the per-person maximum. One added record could displace another,
+    // which record-level privacy does not cover.
     if operation.release().is_some() && operation.unit == Unit::Record && data.persons().is_some() {
         return Err(ContributionError::PersonsUnprotected);
     }
     let persons = groups_of(operation, data)?;
-    // Leaving out what is above a declared count would let one unit more push another out, and that
-    // is twice what the noise covers. So a private sum has all units that a node may hold, which the
-    // rounding bound covers; beyond the declared count the clamp or the lanes may bite, which costs
-    // truth and not privacy. Without noise the lanes alone decide.
+    // Truncating to the declared count would let an added unit displace another, which doubles the sensitivity. A
+    // private sum therefore includes all units that a node may hold, which the rounding bound covers. Beyond the
+    // declared count, clamping or lane overflow may cost accuracy but not privacy. Without noise, only the lane width
+    // sets the limit.
     let most = match operation.release() {
         Some(_) => data.most_records(),
         None => operation.max_records.min(data.most_records()),
@@ -250,22 +249,23 @@ pub(crate) fn vector(
 }
 
 impl<'a> RoundInput<'a> {
-    /// The job, and this agency's place in it.
+    /// Returns the job and this agency's roster index.
     fn job(&self) -> Result<(&'a Job, usize), ContributionError> {
         self.job.ok_or(ContributionError::MissingJob)
     }
 
-    /// The units of this attempt, each drawn by itself.
+    /// Draws a Poisson sample of the privacy units for this attempt.
     fn sample(&mut self) -> Result<Vec<u32>, ContributionError> {
         let rate = self.operation.sampling_rate();
         let drawn = tributary_dp::poisson_sample(self.units, rate, self.rng);
         Ok(self.own_part(drawn?))
     }
 
-    /// Those that the release is about. Whether one is depends on that unit alone, so of a Poisson sample this is one, too.
+    /// Keeps the units of the subset (training or held-out) that the release uses. Membership depends only on the unit
+    /// itself, so a Poisson sample remains one.
     ///
-    /// A unit of one part may not show in a sum over the other, not even in the last bit. Equal records are told apart by
-    /// where they stand, so that one more can move another one: hence an order that does not go by it.
+    /// A unit of one subset must not affect a sum over the other, even in the last bit. Identical records are
+    /// distinguished by position, so an added record can move another. The units are therefore sorted by content.
     fn own_part(&self, mut units: Vec<u32>) -> Vec<u32> {
         match self.operation.operation.part() {
             Part::All => return units,
@@ -291,7 +291,8 @@ impl<'a> RoundInput<'a> {
     }
 }
 
-/// The rows that a training round computes at a node with so many records, including those that only hide the sample's size.
+/// Returns the number of rows that a training round computes for a table of `records` rows, including those that only
+/// hide the sample's size.
 pub fn computed_rows_per_round(job: &Job, records: u64) -> u64 {
     let (spec, operation) = (job.spec(), job.plan().main());
     let padded = of(operation.operation).constant_time_rows(spec, operation, records) as u64;
@@ -303,10 +304,11 @@ pub fn computed_rows_per_round(job: &Job, records: u64) -> u64 {
     padded.max(drawn)
 }
 
-/// The records that are one unit together, if not each is one: those of a person, or the windows of a text.
+/// Returns the grouping of records into privacy units (a person's records or a text's windows), or `None` if no
+/// grouping is needed.
 ///
 /// # Errors
-/// If the unit is a person and the table does not say whose a record is.
+/// Fails if the unit is a person and the table has no person column.
 pub(crate) fn groups_of<'a>(
     operation: &OperationPlan,
     data: &'a Dataset,
@@ -323,12 +325,12 @@ pub(crate) fn groups_of<'a>(
     }
 }
 
-/// What the predictions of a job's model are a sum of.
+/// Returns the decomposition of the model's predictions that attribution uses.
 fn explained(spec: &JobSpec) -> Explained<'_> {
     Explained::of(&spec.model, &spec.data)
 }
 
-/// An agency's moments as one unit: the mean over its records, whose norm is no larger than a record's.
+/// Averages an agency's moments so that it counts as one unit. The norm of the mean is at most that of a record.
 fn mean(mut sum: Vec<f64>, records: usize) -> Vec<f64> {
     let divisor = records.max(1) as f64;
     sum.iter_mut().for_each(|v| *v /= divisor);

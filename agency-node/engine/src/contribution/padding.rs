@@ -1,7 +1,8 @@
-//! How many rows a sampled round computes, whatever was drawn.
+//! Pads a sampled round to a fixed number of rows.
 //!
-//! A row that the trainer has cached costs a fraction of one that it has not. The table is therefore padded in two strata,
-//! its cached first rows and the rest, so that the duration shows neither the size of the sample nor how it is split.
+//! A row that the trainer has cached costs a fraction of one that it has not. The table is therefore padded in two
+//! strata, its cached first rows and the rest, so that the duration shows neither the size of the sample nor how it is
+//! split.
 
 use std::ops::Range;
 
@@ -9,7 +10,7 @@ use tributary_dp::Unit;
 use tributary_job::spec::{MAX_RECORDS_PER_PERSON, TextSpec};
 use tributary_job::{JobSpec, OperationPlan};
 
-/// Standard deviations of the sample's size above its mean: once in three million rounds more are drawn.
+/// The padding bound, in standard deviations above the mean sample size. One round in three million exceeds it.
 const DEVIATIONS: f64 = 5.0;
 
 /// Rows that a round has computed.
@@ -17,7 +18,7 @@ const DEVIATIONS: f64 = 5.0;
 pub(crate) struct ComputedRows {
     /// Those among the table's cached first rows; all of them if the trainer has no cache.
     pub(crate) cached: usize,
-    /// The others.
+    /// Rows outside the cache.
     pub(crate) uncached: usize,
 }
 
@@ -35,8 +36,8 @@ impl ComputedRows {
     }
 }
 
-/// Rows that hardly any sample of so many exceeds. They are a sum of independent draws of at most r rows each, with a
-/// variance of at most `q N r`.
+/// Returns a high-probability upper bound on the sample size for a table of `rows` rows. The size is a sum of
+/// independent draws of at most r rows each, with a variance of at most `q N r`.
 pub(super) fn max_sampled_rows(spec: &JobSpec, operation: &OperationPlan, rows: usize) -> usize {
     let is_one_row = |text: &TextSpec| text.has_answers() || text.conversation.is_some();
     let rows_per_unit = match operation.unit {

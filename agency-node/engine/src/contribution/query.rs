@@ -1,4 +1,4 @@
-//! A question: sums that were counted once, before any round, with other noise in each attempt.
+//! The contribution to a query. Its sums are computed once before any round, and each attempt adds fresh noise.
 
 use tributary_dp::PreparedNoise;
 use tributary_job::{OperationPlan, Plan};
@@ -29,7 +29,8 @@ impl Contribution for Query {
     }
 }
 
-/// The vector of one attempt of a question, from the table's sums in steps of the release's grid. Uses the noise up.
+/// Computes the vector of one attempt of a query from the table's sums, which are in steps of the release's grid.
+/// Consumes the noise.
 ///
 /// # Errors
 /// If the sums are not as many as planned, or there is no noise.

@@ -1,30 +1,31 @@
-//! `[repair]`: records that training leaves out, so that the label is as frequent in one group of people as in another.
+//! `[repair]`: subsamples training records so that the label is equally frequent in each group.
 //!
-//! How likely a record stays is public and depends on its group and label alone. So its rate in a sample is at most the
-//! planned one, and what a release costs holds as it is. Knows no sample and no model.
+//! The probability of keeping a record is public and depends only on its group and label. A record's sampling rate is
+//! therefore at most the planned one, and the privacy cost is unchanged. This module is independent of the sample and
+//! the model.
 
 use rand_core::RngCore as _;
 use tributary_data::Dataset;
 use tributary_dp::SecretRng;
 use tributary_job::JobSpec;
 
-/// That of a job.
+/// A job's keep probabilities, by group and label.
 #[derive(Clone, Copy)]
 pub(super) struct Repair<'a> {
-    /// Place of its column among those that tell groups apart.
+    /// Index of the repair column among the job's group columns.
     column: usize,
     keep: &'a [[f64; 2]],
 }
 
 impl<'a> Repair<'a> {
-    /// `None` if training leaves nothing out.
+    /// Returns `None` if the job has no `[repair]` section.
     pub(super) fn of(spec: &'a JobSpec) -> Option<Self> {
         let repair = spec.repair.as_ref()?;
         let column = spec.data.groups.iter().position(|groups| groups.column == repair.by)?;
         Some(Self { column, keep: &repair.keep })
     }
 
-    /// The share of the records like this one that stay; all of those in no group.
+    /// Returns the probability of keeping a record, which is 1 for a record in no group.
     pub(super) fn share(&self, data: &Dataset, row: u32) -> f64 {
         let group = data.groups(row).get(self.column).copied();
         match group.and_then(|group| self.keep.get(usize::from(group))) {
@@ -34,7 +35,7 @@ impl<'a> Repair<'a> {
         }
     }
 
-    /// Whether a record stays, drawn by that share.
+    /// Randomly decides whether to keep a record.
     pub(super) fn keeps(&self, data: &Dataset, row: u32, rng: &mut SecretRng) -> bool {
         let share = self.share(data, row);
         // Multiplying by a power of two is exact; the conversion truncates.
@@ -78,7 +79,7 @@ mod tests {
         let (shares, records) = trained.fold((0.0, 0.0), |(shares, records), row| {
             (shares + repair.share(&data, row), records + 1.0)
         });
-        // Five deviations of the mean of so many draws.
+        // The tolerance is five standard errors of the mean.
         assert!((repaired - 0.5 * shares).abs() < 3.5, "{repaired} of {}", 0.5 * shares);
         assert!((whole - 0.5 * records).abs() < 3.5, "{whole} of {}", 0.5 * records);
         assert!((5.0 * repaired / job.plan().batch - 1.0).abs() < 0.12, "{repaired}");

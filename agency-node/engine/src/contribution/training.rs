@@ -1,4 +1,4 @@
-//! A round of training: clipped gradients of a sample, or what training at the agency changed.
+//! The training round: a sample's clipped gradients, or the model update from local training.
 
 use rand_core::RngCore as _;
 use tributary_job::spec::{LocalSpec, OptimiserKind};
@@ -17,7 +17,7 @@ impl Contribution for Training {
     fn sum(&self, at: &mut RoundInput<'_>) -> Result<Sum, ContributionError> {
         let RoundInput { operation, job, data, persons, units, state, .. } = *at;
         let sample: Vec<u32> = match (&operation.local, operation.release()) {
-            // An agency that is one unit trains on all that it has.
+            // If the privacy unit is the agency, it trains on all its records.
             (Some(_), Some(_)) => at.own_part((0..units as u32).collect()),
             _ => at.sample()?,
         };
@@ -54,14 +54,14 @@ impl Contribution for Training {
             None => "",
         };
         format!(
-            "one masked vector of {} numbers a round of training, {} at most in all{content}",
+            "one masked vector of {} numbers per training round, {} at most in all{content}",
             operation.vector_len, operation.attempts
         )
     }
 
     fn constant_time_rows(&self, spec: &JobSpec, operation: &OperationPlan, table: u64) -> usize {
         let rate = operation.sampling_rate();
-        // Also of a whole table `[repair]` takes a sample.
+        // `[repair]` takes a sample even at a sampling rate of 1.
         let is_whole = rate >= 1.0 && spec.repair.is_none();
         if operation.release().is_none() || operation.local.is_some() || is_whole {
             return 0;
@@ -72,8 +72,8 @@ impl Contribution for Training {
     }
 }
 
-/// The update of the shared parameters by local training, clipped as one vector, and the agency's own new
-/// ones. A model that diverges here contributes exact zeros, and its own parameters stay as they were.
+/// Returns the update of the shared parameters from local training, clipped as one vector, and the new personalised
+/// parameters. If the model diverges, the update is exactly zero and the personalised parameters are unchanged.
 fn local_change(
     at: &mut RoundInput<'_>,
     local: &LocalSpec,

@@ -1,10 +1,9 @@
-//! The pipeline of a round for auditors: what a node would mask, made from records that the caller
-//! brings, with randomness that the caller knows.
+//! The round pipeline for privacy audits: computes the vector that a node would mask, from records and a seed that the
+//! caller supplies.
 //!
-//! It is the real thing up to the masks and nothing else. It must not know an identity, a key, a
-//! context, a budget or a connection, so nothing that comes out of here can enter a round: what a
-//! node sends is masked under keys that only a round has. The randomness follows from a stated seed,
-//! so what comes out protects nobody: it is for made-up records only. The daemon never calls it.
+//! This is the production code up to masking. It must not have access to an identity, key, context, budget or
+//! connection, so its output cannot enter a round, whose vectors are masked under that round's keys. The seed is known,
+//! so the output gives no privacy and is only for synthetic records. The daemon never calls this module.
 
 use tributary_data::Dataset;
 use tributary_dp::{DiscreteGaussian, PreparedNoise, SecretRng};
@@ -19,7 +18,7 @@ use crate::contribution::{self, Attempt};
 /// clamped and rounded, and the noise share is added, by the very function that every round uses.
 ///
 /// `noise` is the sampler of the operation's release, which a round makes with `Release::sampler`.
-/// Where steps become shorter from round to round, they are those of the first.
+/// A decaying learning rate has its value of the first round.
 /// The result has `vector_len` two's complement lanes, of which the lowest `lane_bits` bits count.
 ///
 /// # Errors
@@ -36,7 +35,7 @@ pub fn vector(
     made((operation, 0).into(), data, trainer, state, noise, seed)
 }
 
-/// As [`vector`], of the agency at this place of the job's roster: what tells groups of people apart needs both.
+/// Like [`vector`], for the agency at a given index of the job's roster. Rounds that compare groups need both.
 ///
 /// # Errors
 /// As [`vector`].
@@ -67,7 +66,7 @@ fn made(
     Ok(contribution::make(attempt, data, trainer, state, None, noise, &mut rng)?.lanes)
 }
 
-/// As [`vector`], for a question: from what was counted in the table.
+/// Like [`vector`], for a query whose sums have been computed from the table.
 ///
 /// # Errors
 /// If the sums are not as many as planned.
@@ -102,7 +101,7 @@ pub fn analysis_vector(
     )
 }
 
-/// As a node does: the noise comes first, from a generator of its own.
+/// Samples the noise in advance from a separate generator, as a node does.
 fn prepared(
     operation: &OperationPlan,
     noise: Option<&DiscreteGaussian>,
@@ -112,7 +111,7 @@ fn prepared(
     noise.map(|noise| noise.prepare(operation.vector_len as usize, &mut apart))
 }
 
-/// Another seed that follows from this one.
+/// Derives the seed of the noise generator.
 fn apart(seed: [u8; 32]) -> [u8; 32] {
     tributary_secagg::hash("tributary/audit-noise/v1", &[&seed]).0
 }

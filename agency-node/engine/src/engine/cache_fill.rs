@@ -19,7 +19,7 @@ const ROWS_PER_CALL: usize = 64;
 /// How far a table has been cached.
 #[derive(Debug, Default)]
 pub(super) struct CacheFill {
-    /// The table's first so many rows are cached.
+    /// Number of leading rows of the table that are cached.
     rows: usize,
     /// Whether the cache had no room for the rows after them.
     is_full: bool,

@@ -1,7 +1,7 @@
-//! Cards of datasets: the hello names them by their hashes, and the aggregator asks for those that it lacks.
+//! Dataset cards. The hello frame lists their hashes, and the aggregator requests those that it lacks.
 //!
-//! Their text comes from the driver, as it was published. What jobs may read of the columns on it is told by
-//! [`consent::unseen`](crate::consent::unseen).
+//! The driver supplies the published text. [`consent::unseen`](crate::consent::unseen) decides which columns a job may
+//! read.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::consent::unseen::with_made;
 use crate::policy::Refusal;
 
 impl Engine {
-    /// Takes the published cards, canonical text by dataset; says whether anything is new.
+    /// Replaces the published cards (canonical text by dataset), and returns whether they changed.
     pub fn set_cards(&mut self, cards: BTreeMap<String, String>) -> bool {
         let is_new = self.cards != cards;
         if is_new {
@@ -31,15 +31,14 @@ impl Engine {
         self.cards.get(dataset).map(|text| card_digest(text.as_bytes()).0)
     }
 
-    /// Columns that are for nobody outside the agency, and so for no question: these are looked for once more where the
-    /// table is read.
+    /// Returns the hidden columns, which no query may read. They are checked again when the table is read.
     pub(super) fn hidden(&self, spec: &JobSpec) -> Result<Vec<String>, Refusal> {
         if spec.query.is_none() {
             return Ok(Vec::new());
         }
         let made = self.consent.made.get(&spec.dataset);
         let card = with_made(card_of(&self.cards, &spec.dataset), made).map_err(|problem| {
-            tracing::error!(dataset = %spec.dataset, "what it hides cannot be read: {problem}");
+            tracing::error!(dataset = %spec.dataset, "cannot determine the hidden columns: {problem}");
             Refusal::with_detail(RefusalCode::SchemaMismatch, RefusalDetail::DatasetUnreadable)
         })?;
         let columns = card.into_iter().flat_map(|card| card.columns);
@@ -51,7 +50,7 @@ impl Engine {
         let offered = self.setup.datasets.contains_key(dataset.as_str());
         let Some(text) = self.cards.get(dataset.as_str()).filter(|_| offered) else {
             out.push(Output::Note(format!(
-                "the aggregator asks for a card of {dataset}: there is none"
+                "the aggregator requested the card of {dataset}, which has none"
             )));
             return;
         };

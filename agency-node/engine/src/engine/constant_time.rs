@@ -1,9 +1,9 @@
-//! The same number of rows whatever was drawn.
+//! Pads a round's computation to hide the sample size.
 //!
-//! Sampling makes a round cheaper because nobody knows who is in the sample. How long a node trains tells the
-//! aggregator how large the sample is, and so a little about every record. So a round computes as many gradients as
-//! the largest sample would need that is to be expected, and forgets those beyond its own. A pretrained model computes a text only
-//! up to its end, so there the duration still varies with the lengths of the rows.
+//! Privacy amplification by sampling requires a secret sample. A node's training time would reveal the sample size to
+//! the aggregator, and thereby a little about every record. A round therefore computes as many gradients as the largest
+//! plausible sample needs, and discards the surplus. A pretrained model processes a text only up to its end, so its
+//! duration still varies with the row lengths.
 
 use std::ops::Range;
 
@@ -16,8 +16,8 @@ use tributary_training::Trainer;
 use crate::contribution::ContributionError;
 use crate::contribution::{clipped_gradients_within, groups_of};
 
-/// Computes the gradients of at least so many rows in a stratum of the table, grouped by random units as those of a sample
-/// are, and forgets them.
+/// Computes and discards the gradients of at least `rows` rows in a stratum of the table, grouped into random units as
+/// in a real sample.
 ///
 /// # Errors
 /// From the trainer.

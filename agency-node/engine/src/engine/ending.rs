@@ -1,7 +1,7 @@
-//! Whether a job is over: decided by the certified sums, not by what the aggregator claims.
+//! Checks the aggregator's claim that a job is completed against the certified sums.
 //!
-//! An aggregator may end a job at any time; it costs nobody anything. What it may not do is call a job
-//! completed, or stopped by its evaluations, that is not.
+//! The aggregator may end a job at any time, which is harmless. It must not falsely report a job as completed, or as
+//! stopped early by its evaluations.
 
 use tributary_secagg::ResultQc;
 use tributary_wire::session::{JobEnd, JobOutcome};
@@ -9,14 +9,14 @@ use tributary_wire::session::{JobEnd, JobOutcome};
 use super::job::ActiveJob;
 
 impl ActiveJob {
-    /// Whether the end calls the job completed, and this node's own state is not its last one: then it
-    /// believes the aggregator.
+    /// Returns whether the job is reported as completed while this node lacks the final state, so that it has to trust
+    /// the aggregator.
     pub(super) fn missed_the_end(&self, end: &JobEnd) -> bool {
         end.outcome == JobOutcome::Completed && self.plan().next(self.state()).is_some()
     }
 
-    /// What an end that calls the job completed contradicts; `None` if nothing, or if this node cannot
-    /// tell because it missed the last rounds.
+    /// Returns the evidence against a claimed completion, or `None` if there is none or this node missed the last
+    /// rounds.
     pub(super) fn contradicts(&self, end: &JobEnd) -> Option<String> {
         if end.outcome != JobOutcome::Completed {
             return None;
@@ -26,9 +26,9 @@ impl ActiveJob {
         let certified = certificate.map(|qc| ResultQc::decode_verified(qc, self.job.roster()));
         let (completed, rounds) = (self.state().completed, self.plan().rounds);
         match certified {
-            None => Some("no certificate of a last round came with the end".into()),
+            None => Some("the job ended without a certificate of its last round".into()),
             Some(Err(why)) => {
-                Some(format!("the certificate of the last round does not hold: {why}"))
+                Some(format!("the certificate of the last round is invalid: {why}"))
             }
             Some(Ok(last)) if last.state_hash != own => None,
             Some(Ok(_)) if self.plan().next(self.state()).is_none() => None,

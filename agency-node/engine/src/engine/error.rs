@@ -11,7 +11,7 @@ use tributary_secagg::Fault;
 
 use super::admission::deferral::Deferral;
 
-/// Why a state from the aggregator is not taken over.
+/// The reason why a state from the aggregator is rejected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TransferError {
     /// The state is malformed, or is not the one that its certificate names.
@@ -35,7 +35,7 @@ pub(super) enum TransferError {
     #[error("a piece of a state without its certificate")]
     MissingCertificate,
     /// The piece with this index is out of order, or makes the state too large.
-    #[error("piece {0} of a state out of turn")]
+    #[error("piece {0} of a state arrived out of order")]
     OutOfOrder(u32),
 }
 
@@ -45,8 +45,8 @@ pub(super) enum RestoreError {
     /// Its manifest is invalid.
     #[error(transparent)]
     Manifest(#[from] PlanError),
-    /// It is a question.
-    #[error("a question is not gone on with after a restart")]
+    /// The job is a query.
+    #[error("a query is not resumed after a restart")]
     Question,
     /// Its dataset or its trainer is not available.
     #[error("{0}")]
@@ -58,11 +58,11 @@ pub(super) enum RestoreError {
     #[error(transparent)]
     FirstState(#[from] StateError),
     /// Its first state has applied rounds.
-    #[error("what is stored as its first state has seen rounds")]
+    #[error("its stored initial state already has completed rounds")]
     FirstStateHasRounds,
-    /// The agency's own part of the state is missing or damaged.
+    /// The agency's client state is missing or damaged.
     #[error(
-        "what this agency keeps for itself in the job (its control variate or its own tensors) is missing or damaged"
+        "this agency's client state in the job (its control variate or its own tensors) is missing or damaged"
     )]
     ClientState,
     /// The keys of its epoch are malformed.
@@ -85,7 +85,7 @@ pub(super) enum StudyOfferError {
     /// It does not name this agency.
     #[error("it is for other agencies")]
     OtherAgencies,
-    /// It was asked for on this day, which is after tomorrow.
+    /// The study's request date is later than tomorrow.
     #[error("it is from the future ({0}); check the clocks")]
     FromFuture(String),
     /// It ended on this day.
@@ -103,7 +103,7 @@ pub enum MakeTrainerError {
     #[error("{0}")]
     MissingFile(String),
     /// The thread that loads the trainer panicked.
-    #[error("what makes it has failed")]
+    #[error("the thread that loads the trainer panicked")]
     Panicked,
 }
 
@@ -121,14 +121,14 @@ pub enum AgencyModelError {
     NoCertifiedRound,
     /// The agency's personal tensors are not stored.
     #[error(
-        "this agency's own tensors are not here any more: they were forgotten, or the job ended here before it kept any"
+        "this agency's own tensors are no longer stored: they were deleted, or the job ended here before it stored any"
     )]
     TensorsMissing,
     /// The stored personal tensors cannot be decoded.
     #[error("this agency's own tensors are damaged")]
     TensorsDamaged,
     /// The given personal tensors do not fit the job.
-    #[error("other tensors than the job keeps at the agencies")]
+    #[error("the tensors do not match the job's personalised tensors")]
     TensorsMismatch,
     /// The model's description cannot be written.
     #[error(transparent)]

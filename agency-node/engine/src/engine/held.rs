@@ -1,18 +1,18 @@
-//! The jobs in progress at a node: some that train, and a question.
+//! The jobs in progress at a node: several training jobs and one query.
 //!
-//! Each has keys, state, records and reservation of its own. The engine works on one frame at a time, so attempts of
-//! several jobs may follow each other in any order, or overlap. Knows no policy.
+//! Each job has its own keys, state, records and reservation. The engine handles one frame at a time, so attempts of
+//! different jobs may interleave or overlap. This module is independent of the policy.
 
 use super::ActiveJob;
 
-/// The jobs.
+/// The jobs that occupy this node's slots.
 #[derive(Default)]
 pub(super) struct Held {
-    /// The oldest first.
+    /// The training jobs, oldest first.
     pub(super) training: Vec<ActiveJob>,
-    /// Others may be [put off](crate::engine::admission::postponed).
+    /// The current query. Others may be [postponed](crate::engine::admission::postponed).
     pub(super) question: Option<Box<ActiveJob>>,
-    /// The job that trains of which the aggregator has spoken last.
+    /// The training job of the aggregator's latest message.
     latest: Option<[u8; 32]>,
 }
 
@@ -33,7 +33,7 @@ impl Held {
         self.iter_mut().find(|job| job.hash() == *hash)
     }
 
-    /// Takes a job; gives out the question whose place it takes.
+    /// Adds a job, and returns the query that it displaces, if any.
     pub(super) fn add(&mut self, job: ActiveJob) -> Option<Box<ActiveJob>> {
         if job.job.spec().is_question() {
             return self.question.replace(Box::new(job));
@@ -48,21 +48,21 @@ impl Held {
         _ = self.question.take_if(|job| job.hash() == *hash);
     }
 
-    /// Notes that the aggregator has spoken of a job.
+    /// Records that the aggregator sent a message for a job.
     pub(super) fn heard_of(&mut self, hash: &[u8; 32]) {
         if self.training.iter().any(|job| job.hash() == *hash) {
             self.latest = Some(*hash);
         }
     }
 
-    /// The job that a hello names first. An aggregator that trains one at a time looks at no other, so it is the one that
-    /// it has spoken of last.
+    /// Returns the job that the hello frame names first. An aggregator that trains one job at a time ignores the
+    /// others, so this is the job of its latest message.
     pub(super) fn first(&self) -> Option<&ActiveJob> {
         let latest = self.latest.and_then(|hash| self.get(&hash));
         latest.or(self.training.last()).or(self.question.as_deref())
     }
 
-    /// Whether a hello has room to say how far a job's upload is.
+    /// Returns whether the hello frame has a field for this job's upload progress.
     pub(super) fn can_resume(&self, job: &ActiveJob) -> bool {
         !job.job.spec().is_question() || self.training.is_empty()
     }

@@ -1,4 +1,4 @@
-//! The beginning of a session: what a node says of itself, and when it can begin another without loss.
+//! The start of a session: the node's hello frame, and the conditions for reconnecting without losing an attempt.
 
 use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_wire::limits::{MAX_TRAINING_JOBS, MAX_WAITING_JOBS, MAX_WITHDRAWALS};
@@ -9,9 +9,9 @@ use tributary_wire::{PROTOCOL_VERSION, Text};
 use super::{ActiveJob, Engine};
 
 impl Engine {
-    /// Whether the session can be replaced now, with no attempt lost and none missed. That is so when a vector is masked
-    /// and has not left: the aggregator waits for an upload. Between two rounds it is so only if no step of a job has come
-    /// for a while (`is_calm`), because the next attempt is opened with the end of the last.
+    /// Returns whether the node can reconnect without losing or missing an attempt. That holds while a masked vector
+    /// awaits upload, because the aggregator waits for it. Between rounds it holds only if no job message has arrived
+    /// recently (`is_idle`), because each attempt opens as soon as the previous one ends.
     pub fn may_reconnect(&self, is_calm: bool) -> bool {
         let mut busy = self.jobs.iter().filter(|job| job.is_under_way());
         match (busy.next(), busy.next()) {
@@ -21,16 +21,15 @@ impl Engine {
         }
     }
 
-    /// The first frame of every session. The running attempt of an earlier session is dropped (the
-    /// aggregator counted this node out when the session broke), unless its vector is masked: then
-    /// the upload can go on where it was cut off.
+    /// Builds the first frame of a session. An attempt from the previous session is dropped, because the aggregator
+    /// counted this node as a dropout. If its vector is already masked, the upload can resume instead.
     pub fn hello(&mut self, software_version: &str) -> FromNode {
         let lost = |job: &&ActiveJob| job.upload().is_none() || !self.jobs.can_resume(job);
         let lost: Vec<_> = self.jobs.iter().filter(lost).map(ActiveJob::hash).collect();
         for job in self.jobs.iter_mut().filter(|job| lost.contains(&job.hash())) {
             job.abandon_round();
         }
-        // What waits is offered again.
+        // The aggregator offers pending jobs again.
         self.waiting.clear();
         self.told_studies.forget();
         self.told_limits.clear();
@@ -51,12 +50,12 @@ impl Engine {
             manifest_version: MANIFEST_VERSION,
             process: self.process,
             withdrawals: self.withdrawals.iter().take(MAX_WITHDRAWALS).cloned().collect(),
-            // The session adds it: the salt of its mark is no concern of the engine.
+            // The session fills this in, because it manages the salt of the ledger mark.
             book: None,
             training_jobs: self.takes_at_once(),
             other_jobs: others.map(resume).take(MAX_TRAINING_JOBS as usize - 1).collect(),
-            // If any of these is over by now, this node has to hear of it, also from an aggregator that knows no other jobs:
-            // each takes a place here.
+            // Each of these jobs occupies a slot, so the node must learn if it has ended, even from an aggregator that
+            // ignores `other_jobs`.
             waiting_jobs: self
                 .jobs
                 .iter()
@@ -71,7 +70,7 @@ impl Engine {
     }
 }
 
-/// Where this node stands in a job.
+/// Returns this node's position in a job.
 fn resume(job: &ActiveJob) -> Resume {
     Resume {
         job: job.hash(),

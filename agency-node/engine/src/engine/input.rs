@@ -1,7 +1,7 @@
-//! What a job's vectors are computed from: records with a trainer, the sums of a question, or the rows of an analysis.
+//! The input from which a job's vectors are computed: records with a trainer, a query's sums, or an analysis's rows.
 //!
-//! Read once, when the job is accepted, and again only if the dataset has changed and somebody has approved that. No cell
-//! decides whether it can be read.
+//! The input is read when the job is accepted, and again only after an approved change of the dataset. No cell value
+//! affects whether reading succeeds.
 
 use tributary_data::{DataError, Dataset};
 use tributary_dp::Release;
@@ -18,16 +18,17 @@ use crate::engine::admission::deferral::{Deferral, does_not_fit};
 use crate::engine::error::MakeTrainerError;
 use crate::policy::Refusal;
 
-/// How often a dataset is read that changes meanwhile: a file that is replaced in one step is whole the second time.
+/// Maximum number of reads of a dataset that changes while it is read. An atomically replaced file is complete at the
+/// second read.
 const READINGS: usize = 2;
 
-/// Why a job gets nothing from a dataset. The words stay here: they may name a path.
+/// A failure to read a dataset for a job. The message stays at the agency, because it may contain a path.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DatasetProblem {
-    /// It cannot be read at the moment, whatever the job.
+    /// The dataset is currently unreadable for any job.
     #[error("{0}")]
     Unreadable(String),
-    /// It does not have what the job reads.
+    /// The dataset lacks something that the job reads.
     #[error("{0}")]
     Misfit(String),
 }
@@ -42,7 +43,7 @@ impl From<DataError> for DatasetProblem {
     fn from(error: DataError) -> Self {
         let text = error.to_string();
         match error {
-            // An empty file or one of another kind serves no job: no column is to blame.
+            // An empty file or one in the wrong format is unusable for every job, regardless of its columns.
             DataError::Io { .. }
             | DataError::Database(_)
             | DataError::Empty
@@ -66,27 +67,27 @@ impl From<DatasetProblem> for Deferral {
     }
 }
 
-/// What vectors are computed from.
+/// The data from which a job's vectors are computed.
 pub(super) enum Input {
-    /// Records as the job wants them, and who computes with them.
+    /// The job's records and their trainer.
     Records {
         /// The records.
         data: Box<Dataset>,
-        /// Computes with them.
+        /// The trainer that computes gradients.
         trainer: Box<dyn Trainer>,
         /// How far the trainer has cached them.
         cache: CacheFill,
     },
-    /// A question's sums over the whole table, in steps of its release's grid. Counted before a round opens, so that
-    /// nobody sees how long it takes. Noise comes in each attempt.
+    /// A query's sums over the whole table, in steps of the release's grid. They are computed before a round opens,
+    /// which hides the duration. Each attempt adds its own noise.
     Sums(Zeroizing<Vec<i64>>),
     /// The rows of a statistical analysis, which every round sums anew.
     Rows(Table),
 }
 
 impl Input {
-    /// Reads a job's dataset; with the version that was read. `hidden` are columns that no question may read. The
-    /// trainer is the job's, if somebody has begun to make it.
+    /// Reads a job's dataset and returns it with its version. `hidden` lists the columns that no query may read.
+    /// `trainer` is the job's trainer if its creation has already started.
     pub(super) fn read(
         setup: &Setup,
         source: &DatasetSource,
@@ -114,7 +115,7 @@ impl Input {
             )));
         }
         let (data, version) = load(source, job)?;
-        // A tensor library's own words may name anything on this machine.
+        // A tensor library's error message may reveal anything about this machine.
         let trainer = trainer.map_err(|error| {
             tracing::error!("no trainer for this model: {error}");
             Refusal::new(RefusalCode::Unsupported, "this node has no trainer for the model")
@@ -122,7 +123,7 @@ impl Input {
         Ok((Self::Records { data: Box::new(data), trainer, cache: CacheFill::default() }, version))
     }
 
-    /// Reads the dataset again, which has changed; the version that was read.
+    /// Reloads a dataset that has changed, and returns the new version.
     pub(super) fn read_again(
         &mut self,
         setup: &Setup,
@@ -132,7 +133,7 @@ impl Input {
     ) -> Result<String, Deferral> {
         let version;
         match (self, &job.spec().query) {
-            // The trainer stays: it knows no records.
+            // The trainer is kept, because it is independent of the records.
             (Self::Records { data, cache, .. }, None) => {
                 (**data, version) = load(source, job)?;
                 *cache = CacheFill::default();
@@ -143,13 +144,13 @@ impl Input {
     }
 }
 
-/// The records as a job wants them.
+/// Loads the records according to the job's data specification.
 fn load(source: &DatasetSource, job: &Job) -> Result<(Dataset, String), DatasetProblem> {
     let spec = job.data_spec();
     of_one_version(source, || (source.load)(&spec))
 }
 
-/// A question's sums over the whole table.
+/// Computes a query's sums over the whole table.
 fn count(
     setup: &Setup,
     source: &DatasetSource,
@@ -159,27 +160,27 @@ fn count(
     let release = job.plan().main().release();
     of_one_version(source, || {
         let grid = release.and_then(Release::grid);
-        let grid = grid.ok_or_else(|| "a question without its grid".to_owned())?;
+        let grid = grid.ok_or_else(|| "the query's release has no grid".to_owned())?;
         let mut rng = (setup.randomness)().map_err(|error| error.to_string())?;
         (source.count)(query, hidden, grid, &mut rng).map(Zeroizing::new)
     })
 }
 
-/// What a dataset holds now, with its version.
+/// Reads a dataset and returns the result with the version that was read.
 fn of_one_version<T>(
     source: &DatasetSource,
     mut read: impl FnMut() -> Result<T, DatasetProblem>,
 ) -> Result<(T, String), DatasetProblem> {
-    // Before and after: what was read is what has this name, also if the file was replaced meanwhile.
+    // Compare the version before and after, in case the file is replaced during the read.
     let version =
         || (source.version)().map_err(|error| DatasetProblem::Unreadable(error.to_string()));
     let mut before = version()?;
     for _ in 0..READINGS {
-        // The source lets no cell decide (only file, header and specification can fail), so that an
-        // offer is not a query about a record. What exactly does not fit stays here all the same.
+        // Only the file, header or specification can cause a failure, so an offer cannot be used to probe a record.
+        // The details of a mismatch still stay at the agency.
         let found = match read() {
             Err(gone @ DatasetProblem::Unreadable(_)) => return Err(gone),
-            // A file that is half written may have no column at all: that says nothing about the job.
+            // A half-written file may have no columns, which is not a mismatch with the job.
             found => found,
         };
         let after = version()?;

@@ -1,11 +1,10 @@
-//! What a node does with each frame of the aggregator: check, train, charge, send.
+//! The node's state machine, which handles each frame from the aggregator: check, train, charge, send.
 //!
-//! No socket, file, database or clock in here: frames and time go in; things to persist and frames
-//! to send come out, in the order in which the driver must carry them out. The daemon and the
-//! simulator drive the same engine.
+//! The engine uses no socket, file, database or clock. It receives frames and the time, and returns state to persist
+//! and frames to send, in the order in which the driver must process them. The driver is the daemon or the simulator.
 //!
-//! A round's secrets live in memory only. After a crash the running attempt is lost, never
-//! repeated: its number was marked as used durably before the first message of it left.
+//! A round's secrets exist only in memory. After a crash the running attempt is lost and never repeated, because its
+//! number was durably marked as used before its first message was sent.
 
 pub(crate) mod admission;
 pub mod audit;
@@ -56,7 +55,7 @@ pub use job::{ActiveJob, job_cost};
 pub use model::AgencyModel;
 pub use trainer::{MadeTrainer, NewTrainer, TrainerFactory};
 
-/// Everything the engine is given once.
+/// The engine's configuration and dependencies.
 pub struct Setup {
     /// This agency's name.
     pub agency: String,
@@ -64,44 +63,43 @@ pub struct Setup {
     pub identity: Arc<Identity>,
     /// The aggregator's key, pinned at enrolment.
     pub aggregator: VerifyingKey,
-    /// What may run here.
+    /// The agency's rules for the jobs that it accepts.
     pub policy: Policy,
     /// Registered datasets.
     pub datasets: BTreeMap<String, DatasetSource>,
-    /// Makes a trainer for a model from so many inputs to so many logits.
+    /// Creates the trainer for a job's model.
     pub trainers: TrainerFactory,
     /// Threads that mask and hash a vector.
     pub threads: NonZeroUsize,
-    /// Whether a round of training takes as long whatever was drawn. A simulation has nobody who looks at the time.
+    /// Whether training rounds are padded so that their duration hides the sample size. Simulations do not need this.
     pub constant_time: bool,
-    /// Whether this is an agency of a simulation. No other takes part in a job that calls itself one: its evidence needs no
-    /// agency's signature.
+    /// Whether this agency is simulated. Real agencies refuse jobs that are marked as simulations, because the evidence
+    /// of such jobs needs no agency's signature.
     pub simulated: bool,
     /// Makes a source of secret randomness.
     pub randomness: Box<dyn Fn() -> Result<SecretRng, DpError> + Send>,
 }
 
-/// Reads a dataset's rows as a job wants them.
+/// Loads a dataset's rows according to a job's data specification.
 pub type DatasetLoader = Box<dyn Fn(&DataSpec) -> Result<Dataset, DatasetProblem> + Send>;
 
 /// A registered dataset.
 pub struct DatasetSource {
-    /// The public constant N_i.
+    /// The declared, public record count N_i.
     pub declared_records: u64,
-    /// Reads the rows as a job wants them. What it answers decides what the aggregator is told, so
-    /// it must not fail over a cell ([`Dataset::load_tolerant`]). The error text stays at the
-    /// agency.
+    /// Loads the rows for a job. The result determines the reply to the aggregator, so no cell value may cause a
+    /// failure ([`Dataset::load_tolerant`]). The error text stays at the agency.
     pub load: DatasetLoader,
-    /// Counts a question's sums in the whole table. What it answers decides what the aggregator is told, as above.
+    /// Computes a query's sums over the whole table. As with `load`, no cell value may cause a failure.
     pub count: QueryCounter,
     /// Reads the rows that a statistical analysis uses. No cell may make it fail, as above.
     pub read_analysis: AnalysisReader,
-    /// Names what the source holds now: equal for equal bytes, and nothing that anybody else could
-    /// compute. Asked before every round, so it should be quick where nothing has changed.
+    /// Returns the version of the source's current contents. Equal bytes give equal versions, and no other party can
+    /// compute them. It is called before every round, so it should be fast if nothing has changed.
     pub version: DatasetVersion,
 }
 
-/// Counts a question's sums, in steps of a grid. The names are those of columns that count as missing.
+/// Computes a query's sums in steps of a grid. The listed columns are treated as missing.
 pub type QueryCounter = Box<
     dyn Fn(&QuerySpec, &[String], Grid, &mut SecretRng) -> Result<Vec<i64>, DatasetProblem> + Send,
 >;
@@ -116,38 +114,38 @@ pub type AnalysisReader = Box<
         + Send,
 >;
 
-/// Names what a dataset holds now.
+/// Returns the version of a dataset's current contents.
 pub type DatasetVersion = Box<dyn Fn() -> Result<String, VersionError> + Send>;
 
-/// The engine.
+/// The state machine of one node.
 pub struct Engine {
     setup: Setup,
     book: Book,
     /// The jobs in progress.
     jobs: held::Held,
-    /// Questions that are accepted, too, and wait for other agencies.
+    /// Accepted queries that are waiting for other agencies.
     postponed: Vec<Box<ActiveJob>>,
-    /// Stored jobs that cannot be resumed. No other one that trains is accepted until the operator has acted.
+    /// Stored jobs that cannot be resumed. No other training job is accepted until the operator resolves them.
     stuck: Vec<Stuck>,
-    /// What this agency's people have decided.
+    /// The agency's stewards, decisions and pinned keys.
     consent: Consent,
     /// Offers that wait for an approval, a permitted hour or a trainer.
     waiting: Vec<admission::offer::Waiting>,
-    /// A trainer that is made for an offer which lacks nothing else, with the job's hash.
+    /// The trainer being created for an otherwise acceptable offer, with the job's hash.
     trainer: Option<([u8; 32], NewTrainer)>,
-    /// Jobs of earlier sessions that still wait here, as far as this session has not heard of them.
+    /// Jobs from earlier sessions that are still waiting and have not been offered in this session.
     earlier: BTreeSet<[u8; 32]>,
-    /// Tells this process from a copy of this node that runs elsewhere.
+    /// Distinguishes this process from a copy of the node that runs elsewhere.
     process: Option<[u8; 16]>,
-    /// What others are told about datasets: canonical text by dataset.
+    /// The published dataset cards as canonical text, by dataset.
     cards: BTreeMap<String, String>,
-    /// Datasets that no new job may use. The source of one is here all the same while a job in progress needs it.
+    /// Datasets that no new job may use. Their sources remain available while a running job needs them.
     retired: BTreeSet<String>,
     /// Datasets that no job may use any more.
     withdrawals: Vec<Withdrawal>,
     refusals: admission::refusals::Refusals,
     told_studies: studies::ToldStudies,
-    /// The limits that the aggregator was told in this session, by dataset.
+    /// The limits that were sent to the aggregator in this session, by dataset.
     told_limits: BTreeMap<String, tributary_job::catalogue::Limits>,
 }
 
@@ -177,7 +175,7 @@ impl Now {
     }
 }
 
-/// What the driver must do, in this order.
+/// An action for the driver. Outputs must be processed in order.
 #[derive(Debug)]
 pub enum Output {
     /// Make durable before anything that follows.
@@ -185,41 +183,41 @@ pub enum Output {
     /// Send to the aggregator.
     Send(FromNode),
     /// Send the messages of an upload one by one, as fast as the connection takes them, then call
-    /// [`Engine::uploaded`]. Its charge comes before it; a driver had better check.
+    /// [`Engine::uploaded`]. The upload's charge precedes it, which the driver should verify.
     Upload {
         /// The job's hash.
         job: [u8; 32],
         /// The messages.
         upload: Upload,
     },
-    /// Append to the audit record, durably, before anything that follows.
+    /// Append to the audit log, durably, before anything that follows.
     Audit(Event),
-    /// A line for the local log; may hold what must not leave.
+    /// A line for the local log. It may contain information that must not leave the agency.
     Note(String),
 }
 
-/// What must survive a crash.
+/// A state change that must survive a crash.
 #[derive(Debug)]
 pub enum Record {
-    /// An entry of the budget book.
+    /// An entry of the budget ledger.
     Book(Entry),
-    /// The job this node has accepted, with what the book says about it: all of it durable, or none.
+    /// An accepted job with its budget ledger entry, to be stored atomically.
     Accepted {
-        /// The book's entry; `None` if the book had it already.
+        /// The ledger entry, or `None` if the ledger already has it.
         entry: Option<Entry>,
         /// The job's hash, hex.
         job: String,
         /// Canonical manifest.
         manifest: String,
     },
-    /// An accepted job gives way to an older one before any key agreement. It is forgotten, and may be accepted again.
+    /// An accepted job is preempted by an older one before key agreement. It is removed, and may be accepted again.
     Released {
-        /// The book's entry.
+        /// The budget ledger entry.
         entry: Entry,
         /// The job's hash, hex.
         job: String,
     },
-    /// The epoch's keys and the newest attempt that is used up. Secret.
+    /// The epoch's secret keys and the latest attempt that has used them.
     Epoch {
         /// The job's hash, hex.
         job: String,
@@ -233,7 +231,7 @@ pub enum Record {
         /// Epoch and restart.
         number: (u32, u8),
     },
-    /// A certified state, with what follows from it at this agency: all of it durable, or none.
+    /// A certified state with the resulting client state, to be stored atomically.
     State {
         /// The job's hash, hex.
         job: String,
@@ -241,52 +239,52 @@ pub enum Record {
         state: Vec<u8>,
         /// The result quorum's certificate.
         certificate: Vec<u8>,
-        /// What this agency keeps for itself; `None`, and what is there stays, in a job without. Secret.
+        /// The secret client state. `None` in a job without one, which leaves the stored value unchanged.
         client_state: Option<Secret>,
     },
-    /// The state that a job begins with which goes on from another job's model. Of no use once a round is certified.
+    /// The initial state of a job that continues from another job's model. It is obsolete once a round is certified.
     Start {
         /// The job's hash, hex.
         job: String,
         /// Canonical bytes.
         state: Vec<u8>,
     },
-    /// What this agency keeps for itself, with what the vector that is about to leave would make of it.
+    /// The client state, including the pending update from the vector that is about to be sent.
     ClientState {
         /// The job's hash, hex.
         job: String,
-        /// Secret.
+        /// The encoded client state.
         client_state: Secret,
     },
-    /// The table by which a job holds records out from its next release on.
+    /// The table that determines a job's held-out records from its next release on.
     HeldOut {
         /// The job's hash, hex.
         job: String,
-        /// Names it, and says nothing to others.
+        /// An identifier of the table that reveals nothing to other parties.
         table: String,
     },
-    /// The aggregator's signed statement of where its record ends.
+    /// The aggregator's signature on the head of a job log.
     Checkpoint {
         /// The job's hash, hex.
         job: String,
-        /// Entries of the record.
+        /// Number of entries in the job log.
         length: u64,
-        /// Hash of the last one.
+        /// Hash of the last job log entry.
         head: [u8; 32],
         /// The signature.
         signature: [u8; 64],
-        /// What it contradicts, if it does.
+        /// Description of the conflict, if the checkpoint contradicts another.
         conflict: Option<String>,
     },
-    /// The job is over, in the book too: both durable, or neither.
+    /// The end of a job with its budget ledger entry, to be stored atomically.
     Ended {
-        /// The book's entry; `None` if it was closed there already.
+        /// The ledger entry, or `None` if the job was already closed there.
         entry: Option<Entry>,
         /// The job's hash, hex.
         job: String,
-        /// How it ended, in words.
+        /// Description of how the job ended.
         outcome: String,
-        /// Whether what this agency kept for itself is its part of the model, and stays for its operator.
+        /// Whether the client state is this agency's part of the model, and is kept for the operator.
         keeps: bool,
     },
     /// A job that waits for an approval.
@@ -298,11 +296,11 @@ pub enum Record {
         /// When it was offered.
         at: String,
     },
-    /// A job that waited is over before it began here.
+    /// A pending job ended before it started at this node.
     RequestClosed {
         /// The job's hash, hex.
         job: String,
-        /// How it ended, in words.
+        /// Description of how the job ended.
         outcome: String,
     },
     /// A peer's key, pinned by its first use.
@@ -318,13 +316,13 @@ pub enum Record {
         /// When it was offered.
         at: String,
     },
-    /// A study is over before its last day: nothing runs under it any more.
+    /// A study ended before its end date, so no more jobs may run under it.
     StudyEnded {
         /// The study's hash, hex.
         study: String,
-        /// What takes the place of whatever was decided about it.
+        /// The decision that supersedes all earlier ones.
         decision: Decision,
-        /// Hashes of studies that ended earlier and make room, hex.
+        /// Hex hashes of previously ended studies that are deleted to make room.
         forgotten: Vec<String>,
     },
 }
@@ -338,21 +336,21 @@ impl std::fmt::Debug for Secret {
     }
 }
 
-/// What was persisted of a job, to go on with it.
+/// The persisted state from which a job is resumed.
 pub struct StoredJob {
     /// Canonical manifest.
     pub manifest: String,
     /// Secret bytes of the epoch.
     pub epoch: Option<Vec<u8>>,
-    /// The state that it began with, where that came from another job and no round is certified yet.
+    /// The initial state, if it came from another job and no round is certified yet.
     pub start: Option<Vec<u8>>,
     /// State and certificate.
     pub state: Option<(Vec<u8>, Vec<u8>)>,
     /// The newest epoch and restart that were answered.
     pub answered: Option<(u32, u8)>,
-    /// Bytes of what the agency keeps for itself.
+    /// The encoded client state.
     pub client_state: Option<Vec<u8>>,
-    /// Names the table by which records are held out; `None` before a release that counts on it.
+    /// Identifies the table that determines the held-out records. `None` until a release depends on it.
     pub held_out: Option<String>,
 }
 
@@ -362,13 +360,13 @@ impl StoredJob {
         tributary_job::JobHash::of(self.manifest.as_bytes()).0
     }
 
-    /// Whether tensors of its model stay at the agencies, and so here when it ends.
+    /// Returns whether the model has personalised tensors, which stay at this node after the job ends.
     pub fn keeps(&self) -> bool {
         let manifest = Manifest::from_canonical(&self.manifest);
         manifest.is_ok_and(|manifest| !manifest.spec.training.personal.is_empty())
     }
 
-    /// Whether it is a question.
+    /// Returns whether the job is a query.
     pub fn is_question(&self) -> bool {
         let manifest = Manifest::from_canonical(&self.manifest);
         manifest.is_ok_and(|manifest| manifest.spec.is_question())
@@ -408,8 +406,8 @@ impl Engine {
         }
     }
 
-    /// Takes what this agency's people have decided so far. The driver gives it before the first frame
-    /// and again before every frame that follows a change.
+    /// Replaces the consent state. The driver calls this before the first frame, and before every frame that follows a
+    /// change.
     pub fn set_consent(&mut self, consent: Consent) {
         if self.consent != consent {
             self.told_studies.look_again();
@@ -417,13 +415,13 @@ impl Engine {
         self.consent = consent;
     }
 
-    /// Takes what this process is told from a copy of this node by: when it started, in milliseconds since 1970, and 8
-    /// random bytes.
+    /// Sets the identifier that distinguishes this process from a copy of the node: its start time in Unix
+    /// milliseconds, and 8 random bytes.
     pub fn set_process(&mut self, process: [u8; 16]) {
         self.process = Some(process);
     }
 
-    /// Takes a policy that was saved again. It counts for the jobs in progress too, from their next step on.
+    /// Replaces the policy. It also applies to running jobs from their next step.
     pub fn set_policy(&mut self, policy: Policy) {
         // The machine's settings are not in the policy file.
         let policy = Policy { machine: self.setup.policy.machine, ..policy };
@@ -432,7 +430,7 @@ impl Engine {
         self.recheck_policy();
     }
 
-    /// Holds the policy against the jobs in progress.
+    /// Checks the jobs in progress against the policy.
     fn recheck_policy(&mut self) {
         for job in self.jobs.iter_mut().chain(self.postponed.iter_mut().map(Box::as_mut)) {
             let refusal = self.setup.policy.check(&job.job).err();
@@ -440,11 +438,11 @@ impl Engine {
         }
     }
 
-    /// Takes up a job that was in progress, however many the policy allows by now.
+    /// Resumes a stored job, even if the policy now allows fewer concurrent jobs.
     ///
     /// # Errors
-    /// If what was stored does not belong together or the dataset cannot be read any more. The engine can be used all the same; it refuses jobs until the operator has
-    /// mended or abandoned this one.
+    /// Fails if the stored state is inconsistent or the dataset is unreadable. The engine remains usable, but refuses
+    /// jobs until the operator has repaired or abandoned this one.
     pub fn resume(&mut self, stored: &StoredJob) -> Result<(), ResumeError> {
         match ActiveJob::restore(&self.setup, stored) {
             Ok(mut job) => {
@@ -460,16 +458,16 @@ impl Engine {
         Ok(())
     }
 
-    /// The budget book.
+    /// Returns the budget ledger.
     pub fn book(&self) -> &Book {
         &self.book
     }
 
-    /// Takes the book as a command has left it, and the datasets that it has registered or changed. Jobs in progress keep
-    /// the records that they have read, as when a file changes.
+    /// Applies the budget ledger entries and dataset changes made by a command. Running jobs keep the records that they
+    /// have loaded, as when a file changes.
     ///
     /// # Errors
-    /// If the entries do not go on from those that this engine knows. It is of no use any more then.
+    /// Fails if the entries do not extend the engine's ledger. The engine must not be used afterwards.
     pub fn take_changes(
         &mut self,
         entries: &[Entry],
@@ -481,7 +479,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Ends a question that ran when the process did: it is not gone on with.
+    /// Ends a query that was running when the process stopped. Queries are not resumed.
     pub fn end_interrupted(&mut self, now: &Now, stored: &StoredJob) -> Vec<Output> {
         self.end_stored(now, stored, "the node restarted while it ran")
     }
@@ -494,18 +492,17 @@ impl Engine {
         out
     }
 
-    /// The jobs in progress that train, the oldest first.
+    /// Returns the training jobs in progress, oldest first.
     pub fn training_jobs(&self) -> &[ActiveJob] {
         &self.jobs.training
     }
 
-    /// The oldest of them.
+    /// Returns the oldest training job.
     pub fn job(&self) -> Option<&ActiveJob> {
         self.jobs.training.first()
     }
 
-    /// Whether this process may end and come back without anybody noticing more than a short absence: a question that was
-    /// accepted would be over.
+    /// Returns whether a restart would cause no more than a short absence. It would end an accepted query.
     pub fn may_step_aside(&self) -> bool {
         self.jobs.iter().all(ActiveJob::is_quiet)
             && self.jobs.question.is_none()
@@ -522,12 +519,12 @@ impl Engine {
         self.setup.datasets.keys().map(String::as_str)
     }
 
-    /// Names what a registered dataset holds now, or says why it cannot be read; `None` if there is no such dataset.
+    /// Returns a dataset's current version or read error, or `None` if it is not registered.
     pub fn dataset_version(&self, name: &str) -> Option<Result<String, VersionError>> {
         self.setup.datasets.get(name).map(|source| (source.version)())
     }
 
-    /// Takes a frame.
+    /// Handles a frame from the aggregator.
     pub fn handle(&mut self, now: &Now, frame: ToNode) -> Vec<Output> {
         let mut out = Vec::new();
         match frame {
@@ -549,7 +546,7 @@ impl Engine {
             ToNode::Checkpoint(checkpoint) => self.checkpoint(&checkpoint, &mut out),
             ToNode::CardRequest { dataset } => self.send_card(dataset, &mut out),
             ToNode::StudyOffer(offer) => self.study_offered(now, &offer, &mut out),
-            // The session has held it against the book.
+            // The session has already checked this against the budget ledger.
             ToNode::KnownBook(_) => {}
         }
         for job in self.jobs.iter_mut() {
@@ -558,9 +555,9 @@ impl Engine {
         out
     }
 
-    /// Says that every message of the newest [`Output::Upload`] of a job was handed to the
-    /// connection. What comes back must be made durable; if this is never called (a crash, a cut)
-    /// the attempt is paid for all the same.
+    /// Reports that all messages of a job's latest [`Output::Upload`] were passed to the connection. The returned
+    /// outputs must be persisted. If this is never called, because of a crash or disconnection, the attempt remains
+    /// charged.
     pub fn uploaded(&mut self, now: &Now, job: [u8; 32]) -> Vec<Output> {
         let mut out = Vec::new();
         if let Some(active) = self.jobs.get_mut(&job) {
@@ -569,7 +566,7 @@ impl Engine {
         out
     }
 
-    /// A piece of a state: for the jobs that wait to begin with it, or else for its own job.
+    /// Passes a state chunk to the jobs that await it as their initial state, or otherwise to its own job.
     fn state_chunk(&mut self, chunk: &session::StateChunk, out: &mut Vec<Output>) {
         let mut is_awaited = false;
         for job in &mut self.jobs.training {
@@ -613,7 +610,7 @@ impl Engine {
             ServerMessage::RoundStart(start) if job.lacks_start() => {
                 let (number, code) =
                     ((start.view.round, start.view.attempt), ReportCode::StateMissing);
-                job.report_of(number, code, "the model that the job begins with is not here", out);
+                job.report_of(number, code, "this node does not have the job's initial model", out);
             }
             ServerMessage::RoundStart(start) => {
                 job.start_round(&self.setup, &self.book, start, out);
@@ -624,13 +621,13 @@ impl Engine {
 
     fn ended(&mut self, now: &Now, end: &session::JobEnd, out: &mut Vec<Output>) {
         let mut outcome = released::outcome_text(end.outcome, &end.text.to_string());
-        // Also one that waited before this process began, and is not known to wait here.
+        // This includes requests from before this process started, which are not in memory.
         self.close_request(end.job, outcome.clone(), out);
         let earlier = self.earlier.remove(&end.job);
         let before = self.waiting.len();
         self.waiting.retain(|waiting| waiting.hash != end.job);
         if earlier || self.waiting.len() < before {
-            out.push(Output::Note(format!("a job that waited is over: {outcome}")));
+            out.push(Output::Note(format!("a waiting job has ended: {outcome}")));
             if self.refusals.may_note(now) {
                 let (job, outcome) = (hex::encode(end.job), outcome.clone());
                 out.push(Output::Audit(Event::JobEnded { job, outcome }));
@@ -646,9 +643,9 @@ impl Engine {
                 }
                 job.manifest().spec.name.clone()
             }
-            // Also one that could not be gone on with: its end sets this node free again.
+            // The end of a job that could not be resumed unblocks this node.
             None if self.stuck.iter().any(|stuck| stuck.job == end.job) => {
-                outcome += "; this node could not go on with it and cannot check that";
+                outcome += "; this node could not resume it and cannot check that";
                 "that could not be resumed".to_owned()
             }
             None => return,
@@ -657,7 +654,7 @@ impl Engine {
     }
 }
 
-/// No, or not yet, to an offer. The yes is [`ActiveJob::accepted`].
+/// Builds a refusal or deferral of an offer. [`ActiveJob::accepted`] builds the acceptance.
 fn reply(job: [u8; 32], answer: session::JobAnswer) -> Output {
     Output::Send(FromNode::JobReply(JobReply { job, answer, source: None }))
 }

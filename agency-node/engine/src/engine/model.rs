@@ -1,8 +1,7 @@
-//! The model as this agency has it: the newest certified state and, where a job keeps tensors at the
-//! agencies, this one's own in their places.
+//! This agency's model: the latest certified state, merged with its personalised tensors if the job has any.
 //!
-//! Made from what is stored, of a job in progress or of one that is over. With tensors that never left it
-//! is for this agency alone. Knows no files.
+//! The model is built from the stored state of a running or finished job. A model with personalised tensors is only for
+//! this agency. This module does no file I/O.
 
 use tributary_job::{Job, ModelState};
 use tributary_model_files::description::ModelDescription;
@@ -15,7 +14,7 @@ use crate::engine::error::AgencyModelError;
 
 /// An agency's model.
 pub struct AgencyModel {
-    /// The job that it is of.
+    /// The job that trained the model.
     pub job: Job,
     /// The newest certified state that this agency has.
     pub state: ModelState,
@@ -25,17 +24,17 @@ pub struct AgencyModel {
 }
 
 impl AgencyModel {
-    /// Of a simulation without certificates: `own` are the agency's tensors.
+    /// Builds the model of a simulation, which has no certificates. `own` holds the agency's personalised tensors.
     ///
     /// # Errors
-    /// If they are not those that the job keeps at agencies.
+    /// Fails if they do not match the job's personalised tensors.
     pub fn simulated(job: &Job, state: &ModelState, own: &[f32]) -> Result<Self, AgencyModelError> {
         let whole = job.plan().personal.as_ref().and_then(|p| p.join(state.released(), own));
         let parameters = whole.ok_or(AgencyModelError::TensorsMismatch)?;
         Ok(Self { job: job.clone(), state: state.clone(), parameters, certificate: Vec::new() })
     }
 
-    /// From what is stored of a job.
+    /// Builds the model from a job's stored state.
     ///
     /// # Errors
     /// If there is no certified round yet, or the agency's own tensors are not here any more.
@@ -58,10 +57,10 @@ impl AgencyModel {
         Ok(Self { certificate: certificate.clone(), job, state, parameters })
     }
 
-    /// The bytes of its file: safetensors with the provenance in the metadata.
+    /// Encodes the model as safetensors, with its provenance in the metadata.
     ///
     /// # Errors
-    /// If a number cannot be written down.
+    /// Fails if a number cannot be serialised.
     pub fn encode(&self, agency: &str) -> Result<Vec<u8>, AgencyModelError> {
         let (spec, plan, state) = (self.job.spec(), self.job.plan(), &self.state);
         let personal = plan.personal_names();

@@ -1,7 +1,7 @@
-//! Studies that the aggregator offers: durable before anything is said, answered at once, and once more in the same
-//! session when the answer is another one.
+//! Handles the studies that the aggregator offers. Each is persisted, answered immediately, and answered again in the
+//! same session if the answer changes.
 //!
-//! Who may approve a study, and what it covers, is decided in [`consent::studies`](crate::consent::studies).
+//! [`consent::studies`](crate::consent::studies) decides who may approve a study and what it covers.
 
 use std::collections::BTreeMap;
 
@@ -20,33 +20,35 @@ use crate::consent::studies::{end_of, terms_of};
 use crate::consent::{AGGREGATOR, Consent, Decision, MAX_WAITING, Standing, StudyCase, standing};
 use crate::engine::error::StudyOfferError;
 
-/// Most studies that are open at once where the policy asks nobody about jobs: few of them wait for somebody.
+/// Maximum number of undecided studies if the policy requires no approval, in which case few of them need a steward.
 const MAX_UNASKED: usize = 10 * MAX_WAITING;
 
-/// Most studies that are kept after they have ended before anybody here had decided about them.
+/// Maximum number of retained studies that ended before the agency decided about them.
 const MAX_ENDED: usize = MAX_WAITING;
 
-/// What the aggregator was told of studies in this session.
+/// The study replies that were sent to the aggregator in this session.
 #[derive(Debug, Default)]
 pub(super) struct ToldStudies {
-    /// By study. `None` for what was said without a policy: it is said again as soon as there is one.
+    /// The latest reply for each study. `None` marks a reply sent without a policy, which is repeated once a policy is
+    /// loaded.
     answers: BTreeMap<[u8; 32], Option<StudyReply>>,
-    /// The hour in which all answers were looked at last; empty if something has changed since.
+    /// The hour in which all replies were last rechecked. Empty if something has changed since.
     hour: String,
-    /// When those that are approved were looked at last, in steps of ten seconds.
+    /// The time at which approved studies were last rechecked, in steps of ten seconds.
     moment: String,
-    /// Whether the aggregator has offered a study. Earlier software offers none, and ends the session over an answer.
+    /// Whether the aggregator has offered a study. Earlier versions offer none, and end the session if they receive a
+    /// reply.
     knows_studies: bool,
 }
 
 impl ToldStudies {
-    /// Something has changed on which answers depend. A file that changes by itself is noticed within seconds where that
-    /// ends an approval, and within the hour where it would revive one: looking at it may take reading it.
+    /// Schedules a recheck of all replies. Without this call, a changed file is noticed within seconds if it voids an
+    /// approval, and within an hour if it restores one, because checking may require reading the file.
     pub(super) fn look_again(&mut self) {
         self.hour.clear();
     }
 
-    /// There is another session, in which every study is offered again.
+    /// Resets the state for a new session, in which every study is offered again.
     pub(super) fn forget(&mut self) {
         self.answers.clear();
         self.knows_studies = false;
@@ -54,7 +56,7 @@ impl ToldStudies {
 }
 
 impl Engine {
-    /// Takes a study and answers it. What is no study for this agency gets no answer.
+    /// Stores and answers an offered study. An invalid offer, or one for other agencies, gets no reply.
     pub(super) fn study_offered(&mut self, now: &Now, offer: &StudyOffer, out: &mut Vec<Output>) {
         if !std::mem::replace(&mut self.told_studies.knows_studies, true) {
             self.answer_unasked_studies(now, out);
@@ -78,11 +80,12 @@ impl Engine {
                     StudyReply { study: hash.0, answer, until: 0, message: Text::default() };
                 Output::Send(FromNode::StudyReply(reply))
             };
-            // An aggregator that is honest offers none of these, and nobody could decide about them.
+            // An honest aggregator does not offer such studies, and no steward could decide about them.
             if !self.setup.datasets.contains_key(&study.dataset) {
                 return out.push(reply(StudyAnswer::UnknownDataset));
             }
-            // It would undo a no, or raise the epsilon that was agreed. What somebody here has decided about is never forgotten.
+            // A second charter could undo a refusal or raise the agreed epsilon. A charter that the agency has decided
+            // about is never deleted.
             if let Some(project) = study.charter_of()
                 && let Some((first, _)) = charters(&self.consent, project, &study.dataset).first()
             {
@@ -95,7 +98,7 @@ impl Engine {
             if !self.has_room(now, &study) {
                 let by = &study.asked.by;
                 out.push(Output::Note(format!(
-                    "study {hash} of {by} is put off: too many others, or too many of {by}, wait for a decision \
+                    "study {hash} of {by} is deferred: too many others, or too many of {by}, wait for a decision \
                      (`agency-node study list`); it is offered again in the next session"
                 )));
                 return out.push(reply(StudyAnswer::Waits));
@@ -115,15 +118,15 @@ impl Engine {
         self.tell_of_study(answer, out);
     }
 
-    /// A study is over before its last day, by the word of the aggregator: whatever was decided about it, nothing runs
-    /// under it, and nobody here is asked any more.
+    /// Handles the aggregator's notice that a study ended early. Regardless of earlier decisions, no job runs under it
+    /// and no steward is asked about it.
     fn end_study(&mut self, now: &Now, study: String, why: &str, out: &mut Vec<Output>) {
         let decided = self.consent.decisions.get(&study);
         let is_refused = decided.is_some_and(|decision| decision.refusal().is_some());
         if is_refused || self.consent.has_ended(&study) {
             return;
         }
-        // Somebody else's text, and on its way to a terminal.
+        // This is untrusted text that will be printed to a terminal.
         let reason = printable(why);
         let by = AGGREGATOR.to_owned();
         let (decision, event) = match decided {
@@ -148,13 +151,13 @@ impl Engine {
         };
         let is_decided = decided.is_some();
         self.consent.decide(&study, decision.clone());
-        // With a project its studies end.
+        // The end of a project also ends its studies.
         self.told_studies.look_again();
         let forgotten = self.forget_ended_studies();
         if !forgotten.is_empty() {
             out.push(Output::Note(format!(
-                "{} studies are forgotten that ended before anybody here had decided about them: the longest ended go \
-                 first, and {MAX_ENDED} are kept",
+                "{} studies that ended without a decision by this agency were removed: the oldest are removed first, \
+                 and {MAX_ENDED} are kept",
                 forgotten.len()
             )));
         }
@@ -164,12 +167,12 @@ impl Engine {
         }
     }
 
-    /// Forgets the longest ended of the studies about which nobody here had decided before, where there are too many: a
-    /// researcher can open and close them without end. Returns their hashes.
+    /// Deletes the oldest surplus studies that ended without a decision by this agency, because a researcher can open
+    /// and close any number. Returns their hashes.
     fn forget_ended_studies(&mut self) -> Vec<String> {
         let Consent { decisions, studies, .. } = &self.consent;
         let ended = |(hash, decision): (&String, &Decision)| match decision {
-            // What somebody here had approved is revoked.
+            // An approved study would be `Revoked` instead.
             Decision::Denied { by, at, .. } if by == AGGREGATOR && studies.contains_key(hash) => {
                 Some((at.clone(), hash.clone()))
             }
@@ -194,8 +197,8 @@ impl Engine {
         answers.into_iter().for_each(|answer| self.tell_of_study(Some(answer), out));
     }
 
-    /// Looks at all studies of this session again if anything has changed, and at those whose approval has ended; says
-    /// what is answered in another way.
+    /// Rechecks all studies of this session if anything has changed, and otherwise the approved ones. Sends the replies
+    /// that differ.
     pub(super) fn answer_studies_again(&mut self, now: &Now, out: &mut Vec<Output>) {
         // `2026-01-01T00`: the hour of an RFC 3339 time.
         let hour = now.0.get(..13).unwrap_or_default();
@@ -220,7 +223,7 @@ impl Engine {
         changed.into_iter().for_each(|answer| self.tell_of_study(Some(answer), out));
     }
 
-    /// How a study stands here; `None` if it is over, which both sides know by themselves.
+    /// Returns the reply for a study, or `None` if it has expired, which both sides can determine.
     fn study_answer(&self, now: &Now, hash: [u8; 32], study: &Study) -> Option<StudyReply> {
         let reply = |answer, until| {
             Some(StudyReply { study: hash, answer, until, message: Text::default() })
@@ -243,13 +246,13 @@ impl Engine {
             with_networks: false,
         };
         match standing(&self.setup.policy.approval, &self.consent, &case) {
-            // Without a policy nothing runs, whatever was approved.
+            // Without a policy no job runs, even under an approved study.
             Standing::Approved { .. } | Standing::Unreadable { .. }
                 if self.missing_policy().is_some() =>
             {
                 reply(StudyAnswer::Waits, 0)
             }
-            // What was decided stands while the dataset cannot be read: jobs hear of that.
+            // The approval stands while the dataset is unreadable. That problem is reported for each job.
             Standing::Approved { until, .. } | Standing::Unreadable { until, .. } => {
                 reply(StudyAnswer::Approved, until.unix_timestamp().max(1).unsigned_abs())
             }
@@ -266,7 +269,7 @@ impl Engine {
     fn tell_of_study(&mut self, answer: Option<StudyReply>, out: &mut Vec<Output>) {
         if let Some(answer) = answer {
             let (study, said) = (hex::encode(answer.study), answer.answer);
-            out.push(Output::Note(format!("study {study}: the aggregator hears {said}")));
+            out.push(Output::Note(format!("study {study}: the reply to the aggregator is {said}")));
             let told = Some(answer.clone()).filter(|_| self.missing_policy().is_none());
             self.told_studies.answers.insert(answer.study, told);
             out.push(Output::Send(FromNode::StudyReply(answer)));
@@ -280,8 +283,8 @@ impl Engine {
             && self.setup.policy.datasets.iter().any(|allowed| allowed == dataset)
     }
 
-    /// Whether there is room for one more study about which nobody has decided. One person's take half of it at most:
-    /// others can ask, too.
+    /// Returns whether there is room for another undecided study. One requester may use at most half, so that others
+    /// can still submit.
     fn has_room(&self, now: &Now, new: &Study) -> bool {
         let most = if self.setup.policy.approval.required { MAX_WAITING } else { MAX_UNASKED };
         let open = |(hash, study): &(&String, &Study)| {
@@ -303,7 +306,7 @@ impl Engine {
         if !study.agencies.is_empty() && !study.agencies.contains(&self.setup.agency) {
             return Err(StudyOfferError::OtherAgencies);
         }
-        // Terms that end after some months count them from that day. Clocks differ, but not by a day.
+        // Time-limited terms count from the request date, so reject a future date. One day allows for clock skew.
         let tomorrow = now.time().and_then(|now| now.checked_add(Duration::DAY));
         if tomorrow.is_none_or(|tomorrow| study.asked.on > tomorrow.date().to_string()) {
             return Err(StudyOfferError::FromFuture(study.asked.on));
@@ -314,7 +317,7 @@ impl Engine {
         }
     }
 
-    /// Makes a study durable and known.
+    /// Persists a study and adds it to the consent state.
     fn keep_study(
         &mut self,
         now: &Now,
@@ -329,14 +332,14 @@ impl Engine {
             at: now.0.clone(),
         }));
         if study.charter {
-            // Its studies may have come first.
+            // The project's studies may have been offered before the project itself.
             self.told_studies.look_again();
         }
         self.consent.studies.insert(hash, study);
     }
 }
 
-/// A study as the audit record names it.
+/// Converts a study to its form in the audit log.
 fn study_event(hash: String, study: &Study) -> audit::event::Study {
     audit::event::Study {
         hash,

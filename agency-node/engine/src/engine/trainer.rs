@@ -1,7 +1,7 @@
-//! The trainer of an offered job, which may take a while to make: a base model is loaded, or a program started. Another
-//! thread does that, and the offer is answered afterwards: other jobs, cancellations and heartbeats do not wait for it.
+//! Tracks the creation of an offered job's trainer, which may have to load a base model or start a program. Another
+//! thread does that and the offer is answered afterwards, so other jobs, cancellations and heartbeats are not blocked.
 //!
-//! Starts no thread itself, and knows no model.
+//! This module starts no thread and is independent of the model.
 
 use std::thread::JoinHandle;
 
@@ -13,27 +13,27 @@ use super::{Engine, Setup};
 use crate::engine::error::MakeTrainerError;
 use crate::policy::Policy;
 
-/// A trainer, or why there is none.
+/// The result of creating a trainer.
 pub type MadeTrainer = Result<Box<dyn Trainer>, MakeTrainerError>;
 
-/// Makes a trainer for a model of such data that the current policy allows, or begins to.
+/// Creates, or starts creating, a trainer for a model and its data under the current policy.
 pub type TrainerFactory = Box<dyn Fn(&ModelSpec, &DataSpec, &Policy) -> NewTrainer + Send>;
 
-/// What a factory gives.
+/// A trainer that is ready or still being created.
 pub enum NewTrainer {
-    /// It is there.
+    /// Creation has finished.
     Made(MadeTrainer),
-    /// This thread makes it.
+    /// A thread is creating the trainer.
     Awaited(JoinHandle<MadeTrainer>),
 }
 
 impl NewTrainer {
-    /// That of a job.
+    /// Starts creating the trainer for a job.
     pub(super) fn of(setup: &Setup, spec: &JobSpec) -> Self {
         (setup.trainers)(&spec.model, &spec.data, &setup.policy)
     }
 
-    /// Whether nobody has to wait for it.
+    /// Returns whether creation has finished.
     fn is_made(&self) -> bool {
         match self {
             Self::Made(_) => true,
@@ -41,7 +41,7 @@ impl NewTrainer {
         }
     }
 
-    /// The trainer, as soon as it is made.
+    /// Blocks until creation has finished.
     pub(super) fn wait(self) -> MadeTrainer {
         match self {
             Self::Made(made) => made,
@@ -51,8 +51,8 @@ impl NewTrainer {
 }
 
 impl Engine {
-    /// Whether a job can be accepted without waiting for its trainer. The first call begins to make it, but for one job
-    /// at a time: a base model takes much memory.
+    /// Returns whether a job's trainer is ready. The first call starts creating it. Only one trainer is created at a
+    /// time, because a base model needs much memory.
     pub(super) fn has_trainer(&mut self, job: &Job) -> bool {
         let hash = job.hash().0;
         if job.spec().query.is_some() {
@@ -69,18 +69,18 @@ impl Engine {
         is_made
     }
 
-    /// Whether a trainer is being made, for whichever job.
+    /// Returns whether any trainer is being created.
     pub(super) fn makes_trainer(&self) -> bool {
         self.trainer.as_ref().is_some_and(|(_, trainer)| !trainer.is_made())
     }
 
-    /// Gives out the trainer that was made for a job.
+    /// Removes and returns the trainer that was created for a job.
     pub(super) fn take_trainer(&mut self, job: &Job) -> Option<NewTrainer> {
         self.trainer.take_if(|(of, _)| *of == job.hash().0).map(|(_, trainer)| trainer)
     }
 
-    /// Forgets a trainer that is made, if its job does not wait for it any more: the job is over, or waits for an approval
-    /// or for a permitted hour, and that may take days.
+    /// Drops a finished trainer if its job has ended, or is waiting for an approval or a permitted hour, which may take
+    /// days.
     pub(super) fn forget_trainer(&mut self) {
         let waits = |job: &[u8; 32]| {
             self.waiting.iter().any(|waiting| waiting.hash == *job && waiting.lacks_trainer())

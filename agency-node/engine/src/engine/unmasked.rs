@@ -1,7 +1,7 @@
-//! What an agency adds to a round of a simulation without secure aggregation: the very numbers that its engine masks.
+//! An agency's contribution in a simulation without secure aggregation: exactly the numbers that its engine would mask.
 //!
-//! Masks cancel in the sum, so adding these gives the same sum, bit for bit. For simulations alone: nothing here is paid
-//! for or asked of anybody, and no daemon calls it.
+//! Masks cancel in the sum, so adding these vectors gives a bit-identical result. This module is only for simulations:
+//! it charges no budget and checks no approval, and no daemon calls it.
 
 use tributary_data::Dataset;
 use tributary_dp::{DiscreteGaussian, Release, SecretRng};
@@ -22,31 +22,31 @@ pub struct UnmaskedJob {
     _samplers: Vec<DiscreteGaussian>,
 }
 
-/// One agency, as a round needs it.
+/// One agency's inputs to a round.
 pub struct Agency<'a> {
-    /// Its place in the roster.
+    /// The agency's roster index.
     pub place: usize,
-    /// Its signing key, from which all follows that is random in a round without noise.
+    /// The agency's signing key, which seeds all randomness in a round without noise.
     pub identity: &'a Identity,
     /// Its records.
     pub data: &'a Dataset,
-    /// What it keeps for itself from round to round.
+    /// The agency's client state.
     pub client_state: Option<&'a [f32]>,
 }
 
-/// What an agency adds.
+/// An agency's unmasked contribution.
 pub struct Addend {
     /// In integers of the release's scale.
     pub values: Vec<i64>,
-    /// What it keeps for itself if this is in the sum.
+    /// The client state that applies if this contribution is in the sum.
     pub client_state: Option<Vec<f32>>,
 }
 
 impl UnmaskedJob {
-    /// Makes the samplers of its noise.
+    /// Creates the job's noise samplers.
     ///
     /// # Errors
-    /// What the plan has that no sampler serves.
+    /// Fails if no sampler supports the plan's noise.
     pub fn new(job: Job) -> Result<Self, Refusal> {
         let samplers = samplers(job.plan())?;
         Ok(Self { job, _samplers: samplers })
@@ -58,7 +58,7 @@ impl UnmaskedJob {
         &self.job
     }
 
-    /// What an agency keeps for itself before the first round; `None` where it keeps nothing.
+    /// Returns an agency's client state before the first round, or `None` if the job has none.
     #[must_use]
     pub fn first_client_state(&self) -> Option<Vec<f32>> {
         let plan = self.job.plan();
@@ -70,11 +70,11 @@ impl UnmaskedJob {
         }
     }
 
-    /// What an agency adds to an attempt of the round that follows `state`, whose hash the caller has. `randomness` is for the round and,
-    /// where the release has some, for its noise.
+    /// Computes an agency's contribution to the round that follows `state`, whose hash the caller supplies.
+    /// `randomness` holds the generators for the round and, if the release has noise, for the noise.
     ///
     /// # Errors
-    /// What the sampler or the trainer says.
+    /// Returns errors of the sampler or the trainer.
     pub fn addend(
         &self,
         operation: &OperationPlan,

@@ -1,6 +1,7 @@
-//! Datasets that this agency has withdrawn: no job uses them again, whoever approves it, and every hello names them.
+//! Datasets that this agency has withdrawn. No job may use them again, regardless of approvals, and every hello frame
+//! lists them.
 //!
-//! What was withdrawn comes from the driver, as the agency has signed it. Why stays with the driver.
+//! The driver supplies the signed withdrawals and keeps their reasons to itself.
 
 use tributary_wire::session::{RefusalCode, Withdrawal};
 
@@ -8,11 +9,11 @@ use super::{Engine, Now, Output, StoredJob, Stuck};
 use crate::engine::admission::deferral::Deferral;
 use crate::policy::Refusal;
 
-/// How a job ends that is not in memory.
+/// The outcome recorded for a stored job that is not in memory.
 const OUTCOME: &str = "its dataset is withdrawn";
 
 impl Engine {
-    /// Takes all datasets that are withdrawn; says whether anything is new. A job in progress on one of them ends here
+    /// Replaces the list of withdrawals and returns whether it changed. A running job on a withdrawn dataset ends
     /// before its next charge.
     pub fn set_withdrawals(&mut self, withdrawals: Vec<Withdrawal>) -> bool {
         let is_new = self.withdrawals != withdrawals;
@@ -20,12 +21,12 @@ impl Engine {
         is_new
     }
 
-    /// Refuses whatever would use a withdrawn dataset.
+    /// Refuses any use of a withdrawn dataset.
     pub(super) fn check_withdrawn(&self, dataset: &str) -> Result<(), Deferral> {
         if !self.withdrawals.iter().any(|withdrawal| withdrawal.dataset.as_str() == dataset) {
             return Ok(());
         }
-        // As if it had never been there.
+        // The aggregator gets the same reply as for an unknown dataset.
         let public = Refusal::new(RefusalCode::UnknownDataset, format!("dataset {dataset}"));
         let local = format!("the dataset {dataset} is withdrawn, and no job uses it again");
         Err(Deferral { local, ..public.into() })
@@ -34,13 +35,13 @@ impl Engine {
     /// Ends a job that was in progress when the process ended, and whose dataset is withdrawn: its file may be gone.
     pub fn end_withdrawn(&mut self, now: &Now, stored: &StoredJob) -> Vec<Output> {
         if !stored.is_question() {
-            // Its part of the model stays, as with every job that ends here.
+            // The agency's part of the model is kept, as for every finished job.
             self.stuck.push(Stuck::new(stored));
         }
         self.end_stored(now, stored, OUTCOME)
     }
 
-    /// Ends jobs that cannot be resumed, if their dataset is withdrawn: nobody has to mend them any more.
+    /// Ends jobs that cannot be resumed if their dataset is withdrawn, since they no longer need repair.
     pub(super) fn end_stuck(&mut self, now: &Now, out: &mut Vec<Output>) {
         let is_withdrawn = |dataset: &String| self.check_withdrawn(dataset).is_err();
         let stuck =

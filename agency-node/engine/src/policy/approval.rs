@@ -1,7 +1,7 @@
-//! Whose approval a job needs before it runs, as the policy says it. Without the section a data steward
-//! has to approve, and since none is named nobody can.
+//! The `[approval]` section of the policy. Without it, a data steward's approval is required but no steward is named,
+//! so no job can run.
 //!
-//! Knows no statement, no key and no database.
+//! This module is independent of approval statements, keys and the database.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use tributary_job::{JobSpec, Operation};
 
 use super::error::PolicyError;
 
-/// Whose approval a job needs.
+/// The approvals that a job needs.
 #[derive(Debug, Clone, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Approval {
@@ -22,41 +22,42 @@ pub struct Approval {
     /// Data stewards by name, with the datasets that each may approve jobs for.
     #[serde(default)]
     pub stewards: BTreeMap<String, Vec<String>>,
-    /// How many different people have to approve a job or a study; 1 if left out.
+    /// Number of different people who must approve a job or study; 1 if left out.
     #[serde(default = "one")]
     pub people: u32,
-    /// Most days that an approval may be valid; 90 if left out.
+    /// Maximum validity of an approval, in days; 90 if left out.
     #[serde(default = "default_days")]
     pub max_days: u32,
-    /// Whether every job, question and study has to belong to a project that a data steward here has joined; false if left
+    /// Whether every job, query and study has to belong to a project that a data steward here has joined; false if left
     /// out.
     #[serde(default)]
     pub project_required: bool,
-    /// Bounds within which jobs run without being asked about; none do if left out.
+    /// Bounds within which jobs are approved automatically; no automatic approval if left out.
     #[serde(default)]
     pub auto: Option<Automatic>,
-    /// Why no approval counts at the moment: the policy's file is gone or cannot be read. Never in the file.
+    /// The reason why all approvals are suspended: the policy file is missing or unreadable. This is not a setting.
     #[serde(skip)]
     pub suspended: Option<String>,
 }
 
-/// Bounds within which nobody is asked. All but `operations` and `max_epsilon_per_year` have to be named.
+/// Bounds for automatic approval. All settings except `operations` and `max_epsilon_per_year` are required.
 #[derive(Debug, Clone, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Automatic {
-    /// Datasets.
+    /// Datasets whose jobs may be approved automatically.
     pub datasets: Vec<String>,
-    /// Privacy modes.
+    /// Privacy modes that may be approved automatically.
     pub modes: Vec<PrivacyMode>,
-    /// Most epsilon that the job plans for.
+    /// Maximum epsilon of an automatically approved job.
     pub max_epsilon: f64,
-    /// Most secure rounds.
+    /// Maximum number of rounds of an automatically approved job.
     pub max_rounds: u32,
-    /// What may be released, of what the whole policy allows; `statistics`, `training` and `evaluation` if left out.
+    /// Kinds of release that are approved automatically, among those that the policy permits; `statistics`, `training`
+    /// and `evaluation` if left out.
     #[serde(default)]
     pub operations: Option<Vec<Operation>>,
-    /// Most epsilon that all jobs on a dataset's budget may spend in any 365 days before a steward is asked again. As much
-    /// as the whole policy allows if left out.
+    /// Maximum total epsilon that jobs may spend from a dataset's budget in any 365 days before a steward's approval is
+    /// needed again; the policy's yearly limit if left out.
     #[serde(default)]
     pub max_epsilon_per_year: Option<f64>,
 }
@@ -99,7 +100,7 @@ impl Approval {
         self.stewards.get(steward).is_some_and(|sets| sets.iter().any(|set| set == dataset))
     }
 
-    /// Whether some dataset has stewards, and fewer than have to approve its jobs.
+    /// Returns whether some dataset has stewards, but fewer than the required number of approvals.
     pub fn lacks_people(&self) -> bool {
         let sets = self.stewards.values().flatten();
         sets.into_iter().any(|set| self.stewards_of(set).count() < self.people as usize)
@@ -114,7 +115,7 @@ impl Approval {
     /// Checks the numbers and that datasets are those of the policy.
     ///
     /// # Errors
-    /// What is wrong, in words.
+    /// Returns the first invalid setting.
     pub(super) fn check(&self, datasets: &[String]) -> Result<(), PolicyError> {
         if self.max_days == 0 {
             return Err(PolicyError::ApprovalDays);
@@ -146,8 +147,8 @@ impl Approval {
 }
 
 impl Automatic {
-    /// Whether nobody has to be asked about a job with such releases and so many rounds. `epsilon` is what it plans for;
-    /// `None` in mode `none`, where the mode itself has to be listed.
+    /// Returns whether a job with these releases and rounds is approved automatically. `epsilon` is its planned
+    /// epsilon, or `None` in mode `none`, which must itself be listed.
     pub fn covers(
         &self,
         spec: &JobSpec,
@@ -156,7 +157,7 @@ impl Automatic {
     ) -> bool {
         let allowed = |kind: &Operation| match &self.operations {
             Some(operations) => operations.contains(kind),
-            // Who wrote the policy may not have known of questions, nor of groups.
+            // The policy may predate queries and fairness rounds.
             None => !kind.answers() && !kind.compares_groups(),
         };
         releases.iter().all(allowed)

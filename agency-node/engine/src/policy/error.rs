@@ -1,4 +1,4 @@
-//! Why the text of a policy is refused.
+//! Errors in a policy file.
 
 use tributary_job::version::{FRESH_VERSION, MANIFEST_VERSION};
 use tributary_settings::SettingsError;
@@ -25,7 +25,7 @@ pub enum PolicyError {
     )]
     CentralMode,
     /// `min_manifest_version` is newer than this software.
-    #[error("min_manifest_version: this software knows versions up to {MANIFEST_VERSION}")]
+    #[error("min_manifest_version: this software supports versions up to {MANIFEST_VERSION}")]
     UnknownManifestVersion,
     /// `min_manifest_version` would exclude most jobs.
     #[error(
@@ -45,7 +45,7 @@ pub enum PolicyError {
     BudgetWithoutLimits,
     /// This entry of `graphs` is not a hash.
     #[error(
-        "graphs: {0:?} is not the hash of a network: 64 digits, as `agency-node study show` has them"
+        "graphs: {0:?} is not the hash of a network: 64 digits, as `agency-node study show` prints them"
     )]
     GraphHash(String),
     /// The transformers trainer is allowed for no model type.
@@ -57,7 +57,7 @@ pub enum PolicyError {
     #[error("approval.max_days must be at least 1")]
     ApprovalDays,
     /// `approval.people` is 0.
-    #[error("approval.people must be at least 1; `required = false` asks nobody")]
+    #[error("approval.people must be at least 1; `required = false` turns approval off")]
     ApprovalPeople,
     /// A data steward is assigned a dataset that the policy does not list.
     #[error(
@@ -77,7 +77,7 @@ pub enum PolicyError {
 /// Why a window of permitted hours is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum HoursError {
-    /// It names no day.
+    /// The window names no day.
     #[error("hours.days: name at least one of mon, tue, wed, thu, fri, sat, sun")]
     NoDays,
     /// This text is not a weekday.
@@ -86,7 +86,7 @@ pub enum HoursError {
     /// This text is not a time of day.
     #[error("hours: {0:?} is not a time of day; write it as \"HH:MM\", in UTC")]
     Time(String),
-    /// It has no length.
+    /// The window is empty.
     #[error(
         "hours: from {from:?} to {to:?} is not a time span; a whole day is \"00:00\" to \"24:00\""
     )]

@@ -1,7 +1,7 @@
-//! Networks that jobs bring: which of them may run here, and which of these without anybody being asked.
+//! The policy for custom networks: which may run at this node, and which of those may be approved automatically.
 //!
-//! With noise the guarantee holds for any network. Without it a crafted one, or one that begins with crafted parameters, can
-//! carry single records into the sum. Knows no steps, only a network's hash.
+//! With noise, the privacy guarantee holds for any network. Without noise, a crafted network or crafted initial
+//! parameters can leak individual records into the sum. This module identifies a network only by its hash.
 
 use tributary_job::{Job, JobSpec};
 use tributary_wire::session::RefusalCode;
@@ -10,7 +10,7 @@ use super::PolicyError;
 use super::{Policy, Refusal};
 
 impl Policy {
-    /// Whether jobs may bring networks at all.
+    /// Returns whether the policy allows custom networks.
     pub fn allows_networks(&self) -> bool {
         self.model_families.iter().any(|family| family == "graph")
     }
@@ -46,10 +46,10 @@ impl Policy {
         Ok(())
     }
 
-    /// Whether the listed networks are hashes.
+    /// Validates the entries of `graphs`.
     ///
     /// # Errors
-    /// Which is none, in words.
+    /// Returns the first entry that is not a hash.
     pub(super) fn check_graphs(&self) -> Result<(), PolicyError> {
         let digit = |c: u8| c.is_ascii_digit() || (b'a'..=b'f').contains(&c);
         let is_hash = |text: &str| text.len() == 64 && text.bytes().all(digit);

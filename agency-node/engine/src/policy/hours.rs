@@ -1,6 +1,6 @@
-//! When rounds may run: days of the week and times of day, in UTC.
+//! The permitted hours for rounds: days of the week and times of day, in UTC.
 //!
-//! Knows no clock; it is asked about a time.
+//! The caller supplies the time.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -11,8 +11,7 @@ use super::error::HoursError;
 /// Minutes of a day.
 const DAY: u16 = 24 * 60;
 
-/// One window, `days`, `from`, `to` in UTC. Where `to` is not after `from` the window goes on into the
-/// next day.
+/// A time window in UTC. If `to` is not after `from`, the window extends into the next day.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(try_from = "Fields")]
 #[schemars(into = "Fields")]
@@ -22,15 +21,15 @@ pub struct Hours {
     to: u16,
 }
 
-/// A window as it is written.
+/// A time window in UTC, as written in the policy.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Fields {
-    /// `mon`, `tue`, `wed`, `thu`, `fri`, `sat`, `sun`.
+    /// Days on which the window starts: `mon`, `tue`, `wed`, `thu`, `fri`, `sat`, `sun`.
     days: Vec<String>,
-    /// From this time of day on, `"18:00"`.
+    /// Start time, such as `"18:00"`.
     from: String,
-    /// Until this one; `"24:00"` is midnight at the end.
+    /// End time; `"24:00"` is the end of the day.
     to: String,
 }
 
@@ -89,7 +88,7 @@ fn day(text: &str) -> Result<Weekday, HoursError> {
     })
 }
 
-/// `HH:MM`, up to `24:00`.
+/// Parses `HH:MM`, up to `24:00`, as minutes since midnight.
 fn minute(text: &str) -> Result<u16, HoursError> {
     let wrong = || HoursError::Time(text.to_owned());
     let (hours, minutes) = text.split_once(':').ok_or_else(wrong)?;

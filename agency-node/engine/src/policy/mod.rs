@@ -1,7 +1,8 @@
-//! The agency's policy: what may run here at all. Deny by default; no file, no work.
+//! The agency's policy, which determines the jobs that may run at this node. It denies by default, and without a policy
+//! file nothing runs.
 //!
-//! The aggregator cannot weaken it: every offer is checked against it before anything is loaded,
-//! reserved or sent. A refusal carries a code from the fixed list and public numbers only.
+//! The aggregator cannot weaken the policy, because every offer is checked before anything is loaded, reserved or sent.
+//! A refusal contains only a code from a fixed list and public numbers.
 
 mod approval;
 mod error;
@@ -36,10 +37,10 @@ pub struct Policy {
     pub datasets: Vec<String>,
     /// Privacy modes that may run.
     pub modes: Vec<PrivacyMode>,
-    /// Model families that may run: `trees`, `mlp`, `cnn`, `cox`, `decoder`, `encoder` (adapters on a
-    /// frozen base), `encoder-pairs` (the same for texts that belong together), `encoder-whole`, `pretrained` (adapters on a
-    /// pretrained language model), `graph` (networks that jobs bring), `transformers` (the transformers trainer, for the
-    /// model types in `transformers_model_types`).
+    /// Model families that may run: `trees`, `mlp`, `cnn`, `cox`, `decoder`, `encoder` (adapters on a frozen base),
+    /// `encoder-pairs` (the same for pairs of texts), `encoder-whole`, `pretrained` (adapters on a pretrained language
+    /// model), `graph` (custom networks that jobs supply), `transformers` (the transformers trainer, for the model
+    /// types in `transformers_model_types`).
     pub model_families: Vec<String>,
     /// The model types that the transformers trainer may load, as `model_type` in a base's `config.json` names them, such as
     /// `llama`, `gemma3_text` or `t5`. It is needed if `model_families` has `transformers`.
@@ -48,41 +49,42 @@ pub struct Policy {
     /// This node's trainers, device and precision, on which estimates of memory depend. The node takes them from `node.toml`.
     #[serde(skip)]
     pub machine: Machine,
-    /// Of the family `graph`, the networks that may run, by their hashes; any may if left out. In mode `none`, and where
-    /// `approval.auto` would ask nobody, a network has to be listed in any case.
+    /// Hashes of the networks that may run in the family `graph`; any network if left out. A network must always be
+    /// listed to run in mode `none` or to be approved by `approval.auto`.
     #[serde(default)]
     pub graphs: Option<Vec<String>>,
-    /// What may be released: `statistics`, `training`, `evaluation`, and `query` for the answers to questions; `fairness`
-    /// for counts by groups of people, and `direction` and `attribution` to say whose data widened a gap between them.
+    /// Permitted kinds of release: `statistics`, `training`, `evaluation`, `query` (answers to queries), `fairness`
+    /// (counts by group), and `direction` and `attribution` (estimates of which agency's data widened a gap between
+    /// groups).
     pub operations: Vec<Operation>,
-    /// Most epsilon that one job may plan for.
+    /// Maximum epsilon of one job.
     pub max_epsilon_per_job: f64,
-    /// Most epsilon over all jobs of a dataset's account in any 365 days.
+    /// Maximum total epsilon that jobs may spend from a dataset's budget in any 365 days.
     pub max_epsilon_per_year: f64,
-    /// Largest delta of a job.
+    /// Maximum delta of one job.
     pub max_delta: f64,
-    /// Oldest version of the manifest that a job may have; 1 if left out. An aggregator that is not honest may
-    /// choose an older one than all agencies know, and with it weaker promises.
+    /// Oldest manifest version that a job may have; 1 if left out. A dishonest aggregator could choose an older version
+    /// than all agencies support, and with it weaker guarantees.
     #[serde(default = "default_manifest_version")]
     pub min_manifest_version: u32,
-    /// Smallest survivor set whose sum may be opened.
+    /// Minimum number of agencies in a sum that the aggregator can unmask.
     pub min_survivors: u16,
-    /// Colluding agencies that the noise must at least allow for.
+    /// Minimum number of colluding agencies that a job's noise must tolerate.
     pub min_colluders: u16,
-    /// The share of the roster that a job must at least allow for as colluding; 0.1 if left out. A
-    /// number alone says little about a large roster.
+    /// Minimum fraction of the roster that a job must tolerate as colluding; 0.1 if left out. An absolute number is too
+    /// weak for a large roster.
     #[serde(default = "default_corrupt_fraction")]
     pub min_corrupt_fraction: f64,
-    /// Most secure rounds of one job.
+    /// Maximum number of rounds in one job.
     pub max_rounds: u32,
-    /// Most parameters of a model: memory and time of this node.
+    /// Maximum number of model parameters, which limits this node's memory use and computing time.
     #[serde(default = "default_max_parameters")]
     pub max_parameters: u64,
-    /// Most passes over the records between two rounds, where agencies train locally; with SCAFFOLD,
-    /// over as many records as an agency has on average.
+    /// Maximum number of local training epochs between two rounds. With SCAFFOLD, an epoch is as many records as the
+    /// average agency has.
     #[serde(default = "default_max_local_epochs")]
     pub max_local_epochs: u32,
-    /// Most sums that a question may ask for.
+    /// Maximum number of sums in one query.
     #[serde(default = "default_max_cells")]
     pub max_cells: u32,
     /// Whether a statistical analysis may run without noise (`--epsilon none`), which also needs the mode `none`. A
@@ -93,72 +95,72 @@ pub struct Policy {
     /// beside the agency's name.
     #[serde(default)]
     pub agency_effects: bool,
-    /// Per dataset, the column that says whose a record is. A job that protects persons must name
-    /// exactly this one: with another, near-unique column every record would pass for a person.
+    /// The person identifier column of each dataset. A job that protects persons must name exactly this column, because
+    /// a nearly unique one would make every record count as a separate person.
     #[serde(default)]
     pub person_columns: BTreeMap<String, String>,
-    /// Most jobs that train which this node is in at once, from 1 to 16. It computes for one at a time, and each keeps its
-    /// records and its model in memory.
+    /// Maximum number of concurrent training jobs, from 1 to 16. The node computes for one at a time, but each keeps
+    /// its records and model in memory.
     #[serde(default = "default_training_jobs")]
     pub max_training_jobs: u32,
-    /// Most memory that the jobs that train may need here together, and a question by itself, in MiB, as the node estimates
-    /// it.
+    /// Maximum estimated memory in MiB for all training jobs together, and separately for one query.
     #[serde(default = "default_memory")]
     pub max_memory_mib: u64,
-    /// Most disk that the states of the jobs that train may need here together, in MiB, as the node estimates it.
+    /// Maximum estimated disk space in MiB for the states of all training jobs together.
     #[serde(default = "default_disk")]
     pub max_disk_mib: u64,
-    /// Most threads that train, mask and hash, whatever `node.toml` says; no further bound if left out.
+    /// Maximum number of threads for training, masking and hashing, overriding a higher number in `node.toml`; no
+    /// additional limit if left out.
     #[serde(default)]
     pub max_threads: Option<NonZeroUsize>,
-    /// When rounds may run; at any time if left out.
+    /// Time windows in which rounds may run; any time if left out.
     #[serde(default)]
     pub hours: Vec<Hours>,
-    /// Whom this agency believes which signing keys the other agencies have; `pinned` if left out.
+    /// How the other agencies' signing keys are verified; `pinned` if left out.
     #[serde(default)]
     pub roster: RosterTrust,
-    /// What the terms on a dataset's card mean for a job that names no study; `enforce` if left out. `NRES`, and `GRU`
-    /// without conditions, restrict nothing.
+    /// How the terms of use on a dataset card apply to a job without a study; `enforce` if left out. `NRES`, and `GRU`
+    /// without conditions, impose no restriction.
     #[serde(default)]
     pub terms: TermsRule,
     /// Whether the catalogue shows this policy's limits and the total of each dataset's budget, so that researchers write
     /// jobs that fit; false if left out.
     #[serde(default)]
     pub publish_limits: bool,
-    /// Whether it also shows how much of each budget is left; false if left out. It needs `publish_limits`.
+    /// Whether the catalogue also shows how much of each budget is left; false if left out. It needs `publish_limits`.
     #[serde(default)]
     pub publish_budget: bool,
-    /// Whose approval a job needs; a data steward's if left out.
+    /// The approvals that a job needs; one data steward's if left out.
     #[serde(default)]
     pub approval: Approval,
 }
 
-/// Whom this agency believes which signing keys the other agencies have.
+/// How the other agencies' signing keys are verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum RosterTrust {
-    /// Its own list: every key in a roster must be pinned for its agency.
+    /// Every key in a roster must already be pinned for its agency.
     #[default]
     Pinned,
     /// The first job that names an agency pins its key; another key later is refused.
     FirstUse,
-    /// The aggregator. A pin that says otherwise still refuses.
+    /// Trust the keys that the aggregator lists, unless they conflict with a pinned key.
     Aggregator,
 }
 
-/// What a dataset's terms mean for a job that names no study.
+/// How a dataset's terms of use apply to a job without a study.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum TermsRule {
-    /// A data steward has to approve that very job, also where `approval` would ask nobody.
+    /// A data steward must approve the job individually, even if `approval` would not require it.
     #[default]
     Enforce,
-    /// Nothing: `approval` alone decides.
+    /// The terms are advisory, and only `approval` decides.
     Advise,
 }
 
 impl RosterTrust {
-    /// As it is in the policy.
+    /// Returns the name used in the policy file.
     pub fn name(self) -> &'static str {
         match self {
             Self::Pinned => "pinned",
@@ -200,7 +202,7 @@ fn default_max_parameters() -> u64 {
     100_000_000
 }
 
-/// Why an offer is refused: for the aggregator, in public numbers.
+/// The refusal of an offer as it is sent to the aggregator. It contains only public values.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {text}")]
 pub struct Refusal {
@@ -208,7 +210,7 @@ pub struct Refusal {
     pub code: RefusalCode,
     /// The special case of that code, if any.
     pub detail: Option<RefusalDetail>,
-    /// Public numbers.
+    /// An explanation that contains only public values.
     pub text: String,
 }
 
@@ -225,7 +227,7 @@ impl Refusal {
 }
 
 impl Policy {
-    /// Threads that a job may use where the configuration has so many.
+    /// Returns the configured number of threads, limited by the policy.
     pub fn threads(&self, configured: NonZeroUsize) -> NonZeroUsize {
         self.max_threads.map_or(configured, |most| configured.min(most))
     }
@@ -239,7 +241,7 @@ impl Policy {
     /// Parses and checks the text.
     ///
     /// # Errors
-    /// What is wrong, in words.
+    /// Returns the syntax errors or the first invalid setting.
     pub fn parse(text: &str) -> Result<Self, PolicyError> {
         let policy: Self = tributary_settings::parse(text)?;
         let positive = |v: f64| v.is_finite() && v > 0.0;
@@ -279,13 +281,12 @@ impl Policy {
         Ok(policy)
     }
 
-    /// What this policy makes impossible or takes on trust, in words for the operator.
+    /// Returns warnings for the operator about settings that block all jobs or rely on trust.
     pub fn remarks(&self) -> Vec<&'static str> {
         let mut remarks = Vec::new();
         if self.roster == RosterTrust::Aggregator {
             remarks.push(
-                "roster = \"aggregator\": the aggregator is believed which keys the other \
-                 agencies have",
+                "roster = \"aggregator\": the aggregator is trusted to list the other agencies' keys",
             );
         }
         let approval = &self.approval;
@@ -297,17 +298,17 @@ impl Policy {
         }
         if approval.required && approval.lacks_people() {
             remarks.push(
-                "approval.people is more than a dataset has data stewards: its jobs wait for good. Name more under \
-                 approval.stewards",
+                "approval.people exceeds the number of data stewards of a dataset: its jobs will wait indefinitely. \
+                 Name more under approval.stewards",
             );
         }
         if !approval.required {
-            remarks.push("approval.required = false: jobs run without anybody's approval");
+            remarks.push("approval.required = false: jobs run without approval");
         }
         remarks
     }
 
-    /// Whether a job may run here.
+    /// Checks a job against the policy.
     ///
     /// # Errors
     /// The first rule that it breaks.
@@ -343,7 +344,7 @@ impl Policy {
         if clusters || (spec.privacy.mode.is_private() && spec.unit() == Unit::Person) {
             let column = spec.person_column();
             if column != self.person_columns.get(&spec.dataset) || column.is_none() {
-                let text = "persons by another column than the one this agency has set";
+                let text = "the job's person column differs from the one in this agency's policy";
                 return refuse(RefusalCode::PolicyMode, text.into());
             }
         }
@@ -406,7 +407,7 @@ impl Policy {
         self.check_model_type(job)
     }
 
-    /// Whether a job takes no more time, memory and disk than it may.
+    /// Checks a job against the limits on time, memory and disk.
     ///
     /// # Errors
     /// The first bound that it breaks.

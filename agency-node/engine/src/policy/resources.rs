@@ -1,7 +1,7 @@
-//! What a job may take of this machine: estimates from public numbers, to refuse a job before anything
-//! is loaded. The service manager's limits (`MemoryMax=`, `CPUQuota=`) hold whatever happens.
+//! Estimates a job's memory, disk and time from public numbers, so that it can be refused before anything is loaded.
+//! The service manager's limits (`MemoryMax=`, `CPUQuota=`) apply regardless.
 //!
-//! Knows the settings of the trainers, and no table: the answer to a job must not depend on a record.
+//! The estimates use the trainer settings but no table, because the reply to an offer must not depend on any record.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use tributary_training::trainer::KEPT_BYTES;
 
 use super::Policy;
 
-/// Bytes in memory per coordinate of a round's vector, all at once at the worst moment: parameters and
+/// Peak bytes in memory per coordinate of a round's vector: parameters and
 /// momentum of the state and of the next one (16), the clipped sum in f64 (8), the drawn noise (8), the
 /// rounded vector (8), the masked one (4), the published sum (4), the encoded state and its copy on the
 /// way to disk (16).
@@ -24,16 +24,16 @@ const PER_COORDINATE: u64 = 64;
 /// Bytes per cell of a table in memory, counted twice for the time in which it is read.
 const PER_CELL: u64 = 8;
 
-/// Multiply-adds that a thread does in a second, about.
+/// Approximate multiply-adds per second of one thread.
 const MULTIPLY_ADDS: f64 = 4e9;
 
-/// As many take the time in which one number is made by a simple function.
+/// Cost of computing one value of a simple function, in multiply-adds.
 const PER_NUMBER: f64 = 4.0;
 
-/// Seconds that an operation of libtorch takes even for a few numbers, about.
+/// Approximate fixed overhead of one libtorch operation, in seconds.
 const PER_OPERATION: f64 = 1e-5;
 
-/// What a process takes without a job, libtorch included, bytes.
+/// Memory of an idle process, including libtorch, in bytes.
 const BASE: u64 = 256 << 20;
 
 /// Bytes on disk per parameter: parameter and momentum, once in the database, once in its log, once
@@ -44,31 +44,32 @@ const DISK_PER_PARAMETER: u64 = 3 * 8;
 /// encoded and its copy.
 const PER_FURTHER: u64 = 16;
 
-/// On disk three times, as the others.
+/// Bytes on disk per parameter for each additional state vector, which is also stored three times.
 const DISK_PER_FURTHER: u64 = 3 * 4;
 
-/// With SCAFFOLD, what comes on top: the shared control variate, this agency's, and what the vector
-/// under way would make of it.
+/// Additional bytes on disk per parameter with SCAFFOLD: the shared control variate, this agency's, and its pending
+/// update.
 const DISK_PER_CONTROL: u64 = 3 * 12;
 
-/// The same in memory, and a copy of each on its way to disk; the correction of the steps in f64.
+/// Additional bytes in memory per parameter with SCAFFOLD: the three variates, a copy of each for writing, and the step
+/// correction in f64.
 const MEMORY_PER_CONTROL: u64 = 40;
 
-/// Distinct texts of a column that are remembered while a question is counted, with what they are.
+/// Bytes per text column for the cache of distinct values while a query is computed.
 const TEXTS: u64 = 4 << 20;
 
-/// What one person takes while a question is counted: an entry of a hash table, which is less than half full after it has
-/// grown, beside the smaller table that it grew from.
+/// Bytes per person while a query is computed: an entry in a hash table that is less than half full after growing, plus
+/// the smaller table that it replaces.
 const PER_PERSON: u64 = 120;
 
-/// The same for each row that may count, in each table of sums, and for each number that the table sums: 8 bytes, and as
-/// many again while the list grows.
+/// Bytes per retained row, table of sums and summed number: 8 bytes, doubled while the list grows.
 const PER_KEPT: u64 = 16;
 
-/// Places that are made at most for each row of a person where several count: they double, and those before stay.
+/// Maximum slots allocated per row when several rows of a person count. Capacity doubles, and earlier allocations
+/// remain.
 const PLACES: u64 = 4;
 
-/// Mebibytes of memory that a job needs at a node which declares so many records, rounded up.
+/// Estimates a job's memory in MiB, rounded up, at a node with `declared_records` records.
 pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
     let (spec, plan) = (job.spec(), job.plan());
     if let Some(query) = &spec.query {
@@ -77,15 +78,15 @@ pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
         let sums = u64::from(plan.main().vector_len).saturating_mul(PER_COORDINATE + kept);
         return mib(sums.saturating_add(counting(query, declared_records)).saturating_add(BASE));
     }
-    // Those of evaluations are short whatever the model.
+    // Evaluation vectors are short for every model.
     let long = plan.releases().filter(|planned| !planned.operation.measures());
-    // What a round sums may be shorter than the model.
+    // A round's vector may be shorter than the model.
     let coordinates = long.map(|planned| u64::from(planned.vector_len)).max().unwrap_or(0);
     let coordinates = coordinates.max(plan.layout.total() as u64);
     let cells = columns(spec).saturating_mul(declared_records);
     let control = plan.main().local_steps.map_or(0, |_| MEMORY_PER_CONTROL);
     let each = PER_COORDINATE + control + further(job) * PER_FURTHER;
-    // The tensors that stay here are in no vector, but in the model that is trained.
+    // Personalised tensors are in no vector, but are part of the trained model.
     let own = plan.personal.as_ref().map_or(0, |personal| personal.own().total() as u64);
     let vectors = (coordinates + own).saturating_mul(each);
     let cells = cells.saturating_mul(PER_CELL);
@@ -95,15 +96,15 @@ pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
         .saturating_add(BASE))
 }
 
-/// The same at the agency of the job that declares most.
+/// Estimates a job's memory at the agency that declares the most records.
 pub fn most_memory_mib(job: &Job, policy: &Policy) -> u64 {
     let declared = job.manifest().roster.iter().map(|entry| entry.declared_records).max();
     memory_mib(job, declared.unwrap_or(0), policy)
 }
 
-/// About how many seconds of one processor core a round of training takes a node which declares so many records; `None` of
-/// models whose steps are not counted. A gradient takes twice as much as the answer that it is for.
-/// What frozen tensors make of a record is computed once, so the first rounds are the longest, and the number is theirs.
+/// Estimates the single-core seconds of one training round at a node with `declared_records` records. Returns `None`
+/// for models whose operations are not counted. The backward pass costs twice as much as the forward pass. Frozen
+/// layers are computed once per record, so the estimate is for the first rounds, which are the slowest.
 pub fn seconds_a_round(job: &Job, declared_records: u64) -> Option<f64> {
     let spec = job.spec();
     let network = spec.model.family().own_network()?;
@@ -121,7 +122,7 @@ pub fn seconds_a_round(job: &Job, declared_records: u64) -> Option<f64> {
     Some(3.0 * records * (computed / MULTIPLY_ADDS + begun) + records.min(declared) * frozen)
 }
 
-/// What counting takes besides the sums. A question in SQL reads rows one by one and does not keep them.
+/// Returns the memory for computing a query, apart from its sums. An SQL query streams rows without keeping them.
 fn counting(query: &QuerySpec, declared_records: u64) -> u64 {
     let texts = query.columns.values().filter(|column| matches!(column, Column::Text { .. }));
     let texts = texts.count() as u64 * TEXTS;
@@ -137,13 +138,13 @@ fn counting(query: &QuerySpec, declared_records: u64) -> u64 {
         (1 + columns.len() as u64) * PER_KEPT
     };
     let kept: u64 = query.tables.iter().map(kept).sum();
-    // Every row may be somebody else's, or persons have several.
+    // Take the worse case: one person per row, or several rows per person.
     let alone = PER_PERSON + kept;
     let each = if person.records == 1 { alone } else { alone.max(PER_PERSON / 2 + PLACES * kept) };
     texts.saturating_add(declared_records.saturating_mul(each))
 }
 
-/// What training takes besides, by what the model's family says of itself.
+/// Returns the additional memory for training, as the model family reports it.
 fn model(spec: &JobSpec, declared_records: u64, policy: &Policy) -> u64 {
     let Memory { microbatch, frozen, kept_per_record } =
         policy.machine.memory((&spec.model, &spec.data), Some(policy.allowed_model_types()));
@@ -163,8 +164,8 @@ pub fn disk_mib(job: &Job) -> u64 {
     mib((plan.whole().total() as u64).saturating_mul(each))
 }
 
-/// Vectors as long as the model that a job's state holds besides parameters and momentum: the second moment of Adam and
-/// its like, and the model of the best evaluation where the job keeps it.
+/// Returns the number of model-sized vectors in a state besides parameters and momentum: the second moment of Adam-like
+/// optimisers, and the best model so far if the job keeps it.
 fn further(job: &Job) -> u64 {
     let keeps = job.plan().rules.is_some_and(|rules| rules.keep == Keep::Best);
     u64::from(keeps) + u64::from(job.spec().training.has_second_moment())

@@ -29,8 +29,8 @@ fn the_example_parses_and_unknown_fields_do_not() {
     assert!(Policy::parse(&extra).unwrap_err().to_string().contains("max_epsilon"));
     let slips = EXAMPLE.replace("max_rounds", "max_round").replace("\"record\"", "\"recrd\"");
     let slips = Policy::parse(&slips).unwrap_err().to_string();
-    assert!(slips.contains("is `max_rounds` meant?"), "{slips}");
-    assert!(slips.contains("unknown variant `recrd`, is `record` meant?"), "{slips}");
+    assert!(slips.contains("did you mean `max_rounds`?"), "{slips}");
+    assert!(slips.contains("unknown variant `recrd`, did you mean `record`?"), "{slips}");
     assert!(Policy::parse("").is_err());
     let silent = EXAMPLE.replace("max_parameters = 100_000_000\n", "");
     assert_ne!(silent, EXAMPLE);
@@ -51,7 +51,7 @@ fn the_agency_says_which_column_tells_persons_apart() {
     let refused = |policy: &Policy| policy.check(&job).err().map(|r| r.text);
     for column in [None, Some("passenger")] {
         policy.person_columns = column.map(|c| ("flights".into(), c.into())).into_iter().collect();
-        assert!(refused(&policy).unwrap().contains("another column"), "{column:?}");
+        assert!(refused(&policy).unwrap().contains("person column differs"), "{column:?}");
     }
     policy.person_columns = [("flights".into(), "row_id".into())].into();
     assert_eq!(refused(&policy), None);
@@ -125,7 +125,7 @@ fn each_bound_of_operations_and_resources_refuses() {
     }
 }
 
-/// A policy that allows evaluations has not meant the columns that tell groups apart.
+/// Allowing evaluations does not imply allowing access to sensitive attributes.
 #[test]
 fn groups_are_compared_only_where_that_is_named() {
     let groups = "[data]\ngroups = [{ column = \"sex\", values = [\"f\", \"m\"] }]\n";
@@ -176,7 +176,7 @@ fn a_question_tells_persons_apart_as_the_agency_says_and_needs_room_for_them() {
     let mut policy = crate::fixtures::policy();
     policy.modes.push(PrivacyMode::Person);
     policy.person_columns = [("d".into(), "row_id".into())].into();
-    assert!(policy.check(&persons).unwrap_err().text.contains("another column"));
+    assert!(policy.check(&persons).unwrap_err().text.contains("person column differs"));
     policy.person_columns = [("d".into(), "who".into())].into();
     assert_eq!(policy.check(&persons), Ok(()));
     let memory = |job: &Job| resources::memory_mib(job, 10_000_000, &crate::fixtures::policy());
@@ -193,7 +193,7 @@ fn an_older_manifest_than_the_policy_asks_for_is_refused() {
     let refusal = policy.check(&older).unwrap_err();
     assert_eq!(refusal.to_string(), "policy-mode: manifest version 1, at least 2");
     let unknown = format!("min_manifest_version = {}\n{EXAMPLE}", MANIFEST_VERSION + 1);
-    let newest = format!("knows versions up to {MANIFEST_VERSION}");
+    let newest = format!("supports versions up to {MANIFEST_VERSION}");
     assert!(Policy::parse(&unknown).unwrap_err().to_string().contains(&newest));
 }
 
@@ -243,7 +243,7 @@ fn further_threads_may_take_a_quarter_of_what_a_job_may() {
     assert_eq!(policy.bytes_of_further_threads(), 2 << 30);
 }
 
-/// Without noise a network, or first parameters, of somebody's making could carry single records into the sum.
+/// Without noise, a crafted network or crafted initial parameters could leak individual records into the sum.
 #[test]
 fn networks_that_jobs_bring_run_where_they_may() {
     let text =
@@ -272,7 +272,7 @@ fn networks_that_jobs_bring_run_where_they_may() {
     }
     let listed = policy(Some(vec![hash.clone()]));
     assert_eq!((refused(&listed, &private), refused(&listed, &exact)), (None, None));
-    // Units that are all alike but for their thresholds: what lies between two of them is a record.
+    // Hidden units that differ only in their biases: the difference between two of them can isolate a record.
     let mut alike = exact.spec().clone();
     let tributary_job::family::ModelSpec::Graph(network) = &mut alike.model else {
         panic!("another family")
@@ -299,7 +299,7 @@ fn the_time_of_a_round_follows_from_the_steps_of_a_network() {
     let found = resources::seconds_a_round(&digits, 10_000).unwrap();
     // The rest are simple functions and pools.
     assert!((1.0..1.3).contains(&(found / wanted)), "{found} {wanted}");
-    // One time after the other, however little there is to compute.
+    // Time steps run sequentially, however small each one is.
     let text = include_str!("../../../../proto/job/src/family/graph/samples/text-lstm.toml");
     let text = job(tributary_job::JobSpec::from_toml(text).unwrap());
     let rate = text.spec().privacy.sampling_rate;

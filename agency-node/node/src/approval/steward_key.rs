@@ -1,7 +1,7 @@
-//! A data steward's key in a file of their own: sealed with a passphrase, or plain with mode 0600.
+//! A data steward's key file, which is either encrypted with a passphrase or plain with mode 0600.
 //!
-//! PBKDF2-HMAC-SHA-256 and AES-256-GCM from the one cryptographic library. The node registers the
-//! public half alone; whoever has the file and the passphrase is the steward.
+//! Encryption uses PBKDF2-HMAC-SHA-256 and AES-256-GCM from the project's single cryptographic library. The node
+//! registers only the public key. Anyone with the file and its passphrase can act as the steward.
 
 use std::num::NonZeroU32;
 use std::path::Path;
@@ -19,10 +19,10 @@ const VERSION: u32 = 1;
 /// Iterations of new files (OWASP's recommendation of 2023 for this function).
 const ITERATIONS: u32 = 600_000;
 
-/// Bounds of what is believed of a file: enough work to be of use, and no endless one.
+/// Accepted iteration counts in a file: high enough to be useful, and low enough to terminate.
 const BOUNDS: std::ops::RangeInclusive<u32> = 1000..=20_000_000;
 
-/// Shortest passphrase, bytes.
+/// Minimum passphrase length, in bytes.
 pub const MIN_PASSPHRASE: usize = 12;
 
 /// A steward's name and key.
@@ -33,24 +33,24 @@ pub struct StewardKey {
     pub identity: Identity,
 }
 
-/// What can be said of a key file without opening it.
+/// The metadata of a key file, which is readable without decryption.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyFile {
-    /// Whose key it says that it holds.
+    /// The steward that the file names.
     pub name: String,
-    /// Whether it takes a passphrase.
+    /// Whether the key is encrypted with a passphrase.
     pub is_sealed: bool,
 }
 
 /// Why a key file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
-    /// The file system.
+    /// A file system error.
     #[error(transparent)]
     File(FileError),
-    /// Others may know the key.
+    /// Other users can read the file.
     #[error(
-        "{0}: `agency-node steward remove` ends what this key may do, and `steward add` makes another"
+        "{0}: `agency-node steward remove` revokes this key, and `steward add` makes another"
     )]
     Exposed(FileError),
     /// Not a key file.
@@ -58,7 +58,7 @@ pub enum KeyFileError {
     Malformed {
         /// The file.
         path: String,
-        /// What is wrong.
+        /// Description of the problem.
         problem: String,
     },
     /// A passphrase is needed.
@@ -69,27 +69,27 @@ pub enum KeyFileError {
         /// The file.
         path: String,
     },
-    /// It does not open.
+    /// Decryption failed.
     #[error("{path} cannot be decrypted with this passphrase, or it was changed")]
     Passphrase {
         /// The file.
         path: String,
     },
-    /// A passphrase that anybody could try.
+    /// The passphrase is too short.
     #[error(
-        "the passphrase has {found} bytes, at least {MIN_PASSPHRASE} are needed; \
-             --no-passphrase leaves the key file unsealed, readable by its owner alone"
+        "the passphrase has {found} bytes, at least {MIN_PASSPHRASE} are needed; --no-passphrase leaves the key file \
+         unencrypted, readable only by its owner"
     )]
     Short {
         /// Its length.
         found: usize,
     },
-    /// The library.
+    /// The cryptographic library failed.
     #[error("the cryptographic library failed; check the system's randomness source")]
     Library,
 }
 
-/// As it is written.
+/// The serialised form of a key file.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fields {
@@ -134,7 +134,7 @@ impl From<FileError> for KeyFileError {
 }
 
 impl KeyFile {
-    /// Looks at a file.
+    /// Reads a key file's metadata.
     ///
     /// # Errors
     /// If others may read it, or it is not a key file.
@@ -148,10 +148,10 @@ impl KeyFile {
 impl Fields {
     fn parse(text: &str, path: &str) -> Result<Self, KeyFileError> {
         let malformed = |problem: &str| malformed(path, problem);
-        // The parser's own words could repeat a secret.
+        // The parser's error message could quote a secret.
         let fields: Self = toml::from_str(text).map_err(|_| malformed("it cannot be read"))?;
         if fields.tributary_steward_key != VERSION {
-            return Err(malformed("it is of another version"));
+            return Err(malformed("its version is not supported"));
         }
         crate::consent::check_name(&fields.name).map_err(|error| malformed(&error.to_string()))?;
         Ok(fields)
@@ -247,11 +247,11 @@ fn open(
     path: &str,
 ) -> Result<Zeroizing<Vec<u8>>, KeyFileError> {
     if !BOUNDS.contains(&sealed.iterations) {
-        return Err(malformed("an impossible number of iterations"));
+        return Err(malformed("invalid number of iterations"));
     }
     let bytes = |text: &str| hex::decode(text).map_err(|_| malformed("not hex"));
     let nonce: [u8; 12] =
-        bytes(&sealed.nonce)?.try_into().map_err(|_| malformed("a nonce of another length"))?;
+        bytes(&sealed.nonce)?.try_into().map_err(|_| malformed("invalid nonce length"))?;
     let key = key_of(passphrase, &bytes(&sealed.salt)?, sealed.iterations)?;
     let mut text = Zeroizing::new(bytes(&sealed.text)?);
     let about = about(&fields.name, &fields.public);
@@ -274,7 +274,7 @@ fn key_of(
     RandomizedNonceKey::new(&AES_256_GCM, &*key).map_err(|_| KeyFileError::Library)
 }
 
-/// Bound to the sealed key: a file cannot be given another name or public half.
+/// Returns the associated data, which binds the name and public key to the encrypted key.
 fn about(name: &str, public: &str) -> Vec<u8> {
     [b"tributary/steward-key/v1:", name.as_bytes(), b":", public.as_bytes()].concat()
 }

@@ -1,4 +1,4 @@
-//! `agency-node audit`: the node's own record of what was done here, by whom and when.
+//! The `agency-node audit` commands for the node's audit log.
 
 use std::path::PathBuf;
 
@@ -11,12 +11,12 @@ use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::state::audit::{self, Checked};
 
-/// The node's own record of what was done here, by whom and when.
+/// Export, verify or recover the node's audit log.
 #[derive(Debug, Subcommand)]
 pub enum Audit {
-    /// Print the hash-chained record as JSON lines, for an auditor or for safekeeping.
+    /// Print the hash-chained audit log as JSON lines, for an auditor or for safekeeping.
     Export(Dir),
-    /// Check the record: chain and signatures, and that its end is not missing.
+    /// Verify the audit log's hash chain and signatures, and that it is not truncated.
     Verify {
         /// The data directory; may be left out for a file with --key.
         #[arg(
@@ -26,22 +26,22 @@ pub enum Audit {
             required_unless_present = "key"
         )]
         data_dir: Option<PathBuf>,
-        /// Check this export instead of the record itself.
+        /// Verify this export instead of the node's own log.
         #[arg(value_name = "AUDIT.jsonl")]
         file: Option<PathBuf>,
         /// The agency's signing key, hex: for an auditor who has no data directory.
         #[arg(long, value_name = "HEX", requires = "file")]
         key: Option<String>,
-        /// Check also that the record contains this head, as it was printed earlier.
+        /// Also check that the log contains this previously printed head.
         #[arg(long, value_name = "LENGTH:HASH")]
         head: Option<String>,
     },
-    /// Go on with a record of which entries are lost for good, and say so in it. The daemon must not
-    /// run meanwhile.
+    /// Continue an audit log whose latest entries are permanently lost, and record the gap in it. The daemon must be
+    /// stopped.
     Recover {
         #[command(flatten)]
         dir: Dir,
-        /// What happened.
+        /// The reason for the loss.
         #[arg(long, value_name = "TEXT")]
         reason: String,
     },
@@ -72,27 +72,27 @@ impl Audit {
                     _ => None,
                 };
                 let what = file.as_ref().map(|file| file.display().to_string());
-                let what = what.unwrap_or_else(|| "the audit record".to_owned());
+                let what = what.unwrap_or_else(|| "the audit log".to_owned());
                 RecordCheck { file, key, head }.run(own, (&what, "node"), |lines, key, kept| {
                     let Checked { head, gaps } = audit::check(lines, key, kept)?;
                     let remark = match gaps {
                         0 => String::new(),
                         _ => format!(
-                            "{gaps} times it says itself that earlier entries were lost (record-gap)\n"
+                            "the log reports {gaps} times that earlier entries were lost (record-gap)\n"
                         ),
                     };
                     Ok((head, remark))
                 })
             }
             Self::Recover { dir, reason } => {
-                ensure!(!reason.trim().is_empty(), "--reason: say what happened");
+                ensure!(!reason.trim().is_empty(), "--reason: describe what happened");
                 let dir = dir.open()?;
                 let _lock = dir.lock("audit recover")?;
                 let storage = dir.storage_as_it_is().await?;
                 let at = context::now(&storage).await?.0;
                 let lost = storage.record_gap(&at, &reason, &audit::operator()).await?;
                 println!(
-                    "the record goes on; it says that entries up to {}:{} were lost",
+                    "the audit log continues; it records that entries up to {}:{} were lost",
                     lost.length, lost.hash
                 );
                 Ok(())

@@ -1,7 +1,7 @@
-//! `agency-node backup`: copy the state while the daemon runs, or restore a copy.
+//! The `agency-node backup` commands, which copy the state while the daemon runs or restore a copy.
 //!
-//! A backup is older than what has left since. So keys of jobs are not in it, the job in progress ends here, and
-//! nothing is released before the budget book is known to be the newest, or is given up.
+//! A backup does not include later releases. It therefore omits the jobs' keys, restoring it ends the jobs in progress,
+//! and nothing is released until the budget ledger is known to be up to date or is written off.
 
 use std::path::{Path, PathBuf};
 
@@ -40,14 +40,14 @@ pub enum Backup {
         /// The file to create; only its owner can read it.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// Include the secret keys and the certificate. Whoever has such a file can act as this agency;
+        /// Include the secret keys and the certificate. Anyone with such a file can act as this agency;
         /// protect it like the keys themselves.
         #[arg(long)]
         with_keys: bool,
     },
-    /// Restore a backup into a directory that has no database. The daemon must not run.
+    /// Restore a backup into a directory that has no database. The daemon must be stopped.
     ///
-    /// The job in progress is ended here: what it has sent since the backup is not in it.
+    /// Jobs in progress end at this node, because the backup does not record what they sent afterwards.
     Restore {
         /// The backup.
         file: PathBuf,
@@ -61,14 +61,14 @@ pub enum Backup {
     },
 }
 
-/// What is known of the charges since the backup.
+/// How to account for charges made after the backup.
 #[derive(Debug, Default, clap::Args)]
 pub struct LaterCharges {
-    /// The newest export of the budget book (`agency-node budget export`), kept outside this machine: its entries
+    /// The newest export of the budget ledger (`agency-node budget export`), kept outside this machine: its entries
     /// that the backup lacks are restored too.
     #[arg(long, value_name = "BOOK.jsonl", conflicts_with = "write_off")]
     book: Option<PathBuf>,
-    /// There is no export from after the last job: count every budget as spent.
+    /// Treat every budget as spent. Use this if there is no export from after the last job.
     #[arg(long)]
     write_off: bool,
 }
@@ -85,7 +85,7 @@ impl Backup {
                     println!("without signing-key.hex: keep one copy of it where secrets are kept");
                 }
                 println_hint!(
-                    "what is spent from now on is not in it: keep `agency-node budget export` off this machine, too"
+                    "later spending is not in this backup: keep `agency-node budget export` off this machine, too"
                 );
                 Ok(())
             }
@@ -96,8 +96,8 @@ impl Backup {
     }
 }
 
-/// In the order in which they are restored. The heads of book and audit record are not among them: put back with an
-/// older database they would say that it is the newest.
+/// Returns the files of a backup, in restore order. The head files of the budget ledger and audit log are excluded,
+/// because restoring them would make an older database appear up to date.
 fn parts(dir: &Path) -> [Part; 7] {
     let part = |name, rule, secret| Part { name, path: dir.join(name), rule, secret };
     [
@@ -121,7 +121,7 @@ async fn create(dir: &DataDir, out: &Path, keys: bool) -> anyhow::Result<Content
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let now = i64::try_from(now).unwrap_or(i64::MAX);
     if dir.config().is_ok_and(|config| config.policy != Path::new("policy.toml")) {
-        println!("the policy lies elsewhere and is not in it: keep a copy of that file, too");
+        println!("the policy is stored elsewhere and is not in the backup: keep a copy of that file, too");
     }
     let made = work.finish(out, &parts(dir.path()), &copy, (keys, now))?;
     let outcome = if keys { "made, with the keys" } else { "made, without the keys" };
@@ -143,13 +143,13 @@ async fn restore(
     let headed = Anchor::in_dir(path).read()?.is_some();
     ensure!(
         headed || later_charges.book.is_some() || later_charges.write_off,
-        "a backup does not know what was spent after it was made, and book.head, which would tell, is not in {}. Name \
-         the newest export of the budget book with --book; if there is none from after the last job, --write-off lets \
-         every budget count as spent. Nothing was changed",
+        "a backup does not record what was spent after it was made, and book.head, which would show that, is not in \
+         {}. Name the newest export of the budget ledger with --book; if there is none from after the last job, \
+         --write-off counts every budget as spent. Nothing was changed",
         path.display()
     );
     let new = !path.exists();
-    // Until the book is settled nothing may take it for the newest, whatever ends this program.
+    // The marker keeps the ledger from being trusted before it is reconciled, even if this process is killed.
     let pending = path.join(PENDING);
     tributary_files::create_folder(path)?;
     tributary_files::save(
@@ -166,20 +166,20 @@ async fn restore(
     let dir = DataDir::open(path)?;
     let settled = settle(&dir, headed, later_charges).await;
     if settled.is_err() && !headed {
-        // Without a head beside it the older book could pass for the newest.
+        // Without a head file, the older ledger could be mistaken for the latest one.
         for end in ["", "-wal", "-shm"] {
             let _ = std::fs::remove_file(path.join(format!("{}{end}", storage::FILE)));
         }
     }
-    // Without a database, or with a head beside it, nothing can be taken for the newest that is not.
+    // Without a database, or with a head file, an outdated ledger cannot be mistaken for the latest one.
     if settled.is_ok() || headed || !path.join(storage::FILE).exists() {
         std::fs::remove_file(&pending)?;
     }
-    let behind = settled.context("the budget book was not brought up to date")?;
+    let behind = settled.context("the budget ledger was not brought up to date")?;
     println!("{} is as it was when the backup was made", path.display());
     println!("  made by version {} at {}", contents.software, contents.date());
     println!(
-        "  registered, withdrawn, pinned, approved or denied since: again (`dataset`, `peers`, `steward`, `requests`)"
+        "  repeat any later registrations, withdrawals, pins and decisions (`dataset`, `peers`, `steward`, `requests`)"
     );
     if let Some(behind) = behind {
         println!("the node does not start yet: {behind}");
@@ -192,8 +192,9 @@ async fn restore(
     Ok(())
 }
 
-/// Brings the book up to date and ends jobs in progress; what is missing, if the operator has yet to say what
-/// becomes of it. `headed`: whether the book's head was there, so that the book is known to be complete or not.
+/// Brings the budget ledger up to date and ends the jobs in progress. Returns the error for missing entries if the
+/// operator has yet to decide about them. `has_head` states whether the head file exists, which shows whether the
+/// ledger is complete.
 async fn settle(
     dir: &DataDir,
     headed: bool,
@@ -201,14 +202,14 @@ async fn settle(
 ) -> anyhow::Result<Option<StorageError>> {
     let storage = dir.storage_as_it_is().await?;
     let settled = settle_book(dir, &storage, headed, later_charges).await;
-    // What SQLite keeps beside the file would be taken for a part of another one that is put in its place.
+    // SQLite's side files would otherwise be applied to a database that replaces this one.
     storage.close().await;
     remove_empty_log(&dir.path().join(storage::FILE));
     settled
 }
 
-/// Connections that are closed at the same moment leave the log beside the file, each for the other. An empty one says
-/// nothing, and nobody else has the file open.
+/// Removes an empty write-ahead log. Connections that close simultaneously each leave it for the other to delete. It
+/// holds no data, and no other process has the database open.
 fn remove_empty_log(database: &Path) {
     let beside = |end: &str| {
         let mut name = database.as_os_str().to_owned();
@@ -249,7 +250,7 @@ async fn settle_book(
             {
                 book::write_off(dir).await?;
             }
-            // The newest state may yet be found: nothing is written down that would speak against it.
+            // The latest state may still be found, so write nothing that would conflict with it.
             (Err(error @ StorageError::Anchor(AnchorError::Behind { .. })), None) => {
                 return Ok(Some(error));
             }
@@ -261,13 +262,14 @@ async fn settle_book(
     Ok(None)
 }
 
-/// Takes over what an export has beyond this book. One that is a part of it says that it is not older.
+/// Imports the entries by which an export extends this ledger. An identical export confirms that the ledger is up to
+/// date.
 async fn bring_forward(dir: &DataDir, storage: &Storage, file: &Path) -> anyhow::Result<()> {
     let (kept, own) = (book::read_lines(file)?, storage.book_lines().await?);
     ensure!(!kept.is_empty(), "{} is empty", file.display());
     ensure!(
         kept.len() >= own.len(),
-        "{} is older than the backup, so it cannot say what was spent since: name an export from after it, or use \
+        "{} is older than the backup, so it cannot show what was spent since: name an export from after it, or use \
          --write-off",
         file.display()
     );
@@ -282,20 +284,21 @@ async fn bring_forward(dir: &DataDir, storage: &Storage, file: &Path) -> anyhow:
     Ok(())
 }
 
-/// Without a head nobody but the operator can tell whether an export is from after the last job.
+/// Returns a warning about where an export ends. Without a head file, only the operator can tell whether it covers the
+/// last job.
 fn where_it_ends(export: &[String]) -> anyhow::Result<String> {
     let last: Entry = serde_json::from_str(export.last().map_or("", String::as_str))
-        .context("the last line of the export is not an entry of a budget book")?;
+        .context("the last line of the export is not an entry of a budget ledger")?;
     Ok(format!(
-        "ATTENTION: the export of the budget book ends with entry {}, of {}. If this node took part in a job or \
-         answered a question after that, what it spent there is missing: do not start it, and restore the backup \
-         into another empty directory with --write-off instead of --book",
+        "ATTENTION: the export of the budget ledger ends with entry {}, of {}. If this node took part in a job or \
+         answered a query after that, what it spent there is missing: do not start it, and restore the backup into \
+         another empty directory with --write-off instead of --book",
         last.sequence + 1,
         last.at
     ))
 }
 
-/// Lets every budget count as spent.
+/// Treats every budget as spent.
 async fn give_up(dir: &DataDir, storage: &Storage) -> anyhow::Result<()> {
     let mut book = Book::replay(&storage.book().await?)?;
     let newest = book.head().clone();
@@ -305,8 +308,8 @@ async fn give_up(dir: &DataDir, storage: &Storage) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Jobs that the book has as open may have spent more than it knows. What they had reserved stays reserved for good, and
-/// they are not resumed.
+/// Denies the jobs that are open in the ledger, since they may have spent more than it records. Their reservations
+/// remain permanently, and they are not resumed.
 async fn deny_open_jobs(storage: &Storage) -> anyhow::Result<()> {
     let book = Book::replay(&storage.book().await?)?;
     for job in book.datasets().values().flat_map(|account| account.open.keys()) {
@@ -320,7 +323,7 @@ async fn deny_open_jobs(storage: &Storage) -> anyhow::Result<()> {
         )
         .await?;
         println!(
-            "job {job}: what it had reserved stays reserved, since nobody knows what of it was spent"
+            "job {job}: what it had reserved stays reserved, since its actual spending is unknown"
         );
     }
     Ok(())
@@ -361,7 +364,7 @@ mod tests {
         Book::replay(&book).unwrap().status("d").unwrap()
     }
 
-    /// A backup after two charges, an export after five, and the directory of which both are.
+    /// Returns a data directory with a backup after two charges and an export after five.
     async fn older_and_newer() -> (tempfile::TempDir, DataDir, PathBuf, LaterCharges) {
         let (root, dir) = enrolled();
         charge_up_to(&dir, 2).await;
@@ -376,7 +379,7 @@ mod tests {
         (root, dir, file, LaterCharges { book: Some(export), write_off: false })
     }
 
-    /// The same directory, of which the database alone is lost.
+    /// Copies the directory without its database.
     fn without_database(dir: &DataDir, new: &Path) {
         std::fs::create_dir(new).unwrap();
         for file in std::fs::read_dir(dir.path()).unwrap().map(Result::unwrap) {
@@ -394,7 +397,7 @@ mod tests {
         let error =
             restore(&file, &new, None, &LaterCharges::default()).await.unwrap_err().to_string();
         assert!(error.contains("--book") && !new.exists(), "{error}");
-        // An export of somebody else's book leaves nothing that could start.
+        // Restoring with another agency's ledger export leaves no usable node directory.
         let foreign = root.path().join("foreign.jsonl");
         std::fs::write(&foreign, "{}").unwrap();
         let foreign = LaterCharges { book: Some(foreign), write_off: false };

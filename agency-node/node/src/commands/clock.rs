@@ -7,13 +7,13 @@ use crate::commands::support::context::{self, done};
 use crate::session::timestamp;
 use crate::state::storage::Change;
 
-/// The time that the node uses.
+/// Show or reset the time that the node uses.
 #[derive(Debug, Subcommand)]
 pub enum Clock {
-    /// Show the system's time and the highest time that this node has seen.
+    /// Show the system time and the latest time that this node has observed.
     Show(Dir),
-    /// Accept the system's time although the node has seen a later one, because the clock was wrong.
-    /// The daemon must not run meanwhile. Approvals that have ended in that wrong time are valid again.
+    /// Accept the system time although the node has observed a later one from a wrong clock. The daemon must be
+    /// stopped. Approvals that expired only by the wrong time become valid again.
     Accept(Dir),
 }
 
@@ -23,7 +23,7 @@ impl Clock {
             Self::Show(dir) => {
                 let storage = dir.open()?.storage_as_it_is().await?;
                 println!("the system's clock: {}", timestamp());
-                println!("this node goes by:  {}", context::now(&storage).await?.0);
+                println!("this node's time:   {}", context::now(&storage).await?.0);
                 Ok(())
             }
             Self::Accept(dir) => {
@@ -32,12 +32,12 @@ impl Clock {
                 let storage = dir.storage_as_it_is().await?;
                 let before = storage.highest_time().await?.unwrap_or_default();
                 let at = timestamp();
-                // Recorded under the later time first: the record's own times never go back unseen.
-                let outcome = format!("the highest time was {before}, from here on it is {at}");
+                // Write the audit event first, so that the log's timestamps never go back without an explanation.
+                let outcome = format!("the latest recorded time was {before} and is now {at}");
                 let event = done("clock accept", outcome);
                 storage.record(&at, &event, Change::None).await?;
                 storage.set_time(&at).await?;
-                println!("this node goes by {at} (it had seen {before})");
+                println!("this node's time is now {at} (it had seen {before})");
                 Ok(())
             }
         }

@@ -1,4 +1,4 @@
-//! `agency-node desk`: opens the data steward's web pages and keeps them there.
+//! The `agency-node desk` command, which serves the data steward's web interface.
 
 use std::path::PathBuf;
 
@@ -11,16 +11,17 @@ use crate::data_dir::DataDir;
 use crate::desk::Listening;
 use crate::stop;
 
-/// Open the data steward's web pages: requests, cards, the budget and the record.
+/// Open the desk, the data steward's web interface for requests, dataset cards, budgets and the audit log.
 ///
-/// Runs beside the daemon until Ctrl-C. Without --service only browsers of this machine reach the pages, and only a user with the link that
-/// is printed. From another machine: `ssh -L PORT:127.0.0.1:PORT`, with the same port on both sides.
+/// Runs beside the daemon until Ctrl-C. Without --service only browsers of this machine reach the pages, and only a
+/// user with the link that is printed. From another machine: `ssh -L PORT:127.0.0.1:PORT`, with the same port on both
+/// sides.
 #[derive(Debug, clap::Args)]
 pub struct Desk {
     #[command(flatten)]
     dir: Dir,
-    /// The steward's key file, to approve with. Its passphrase is asked for each time. Without it requests can be read
-    /// and denied.
+    /// The steward's key file for signing approvals. Its passphrase is requested each time. Without a key, requests can
+    /// only be read and denied.
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     /// The port [default: a free one].
@@ -29,7 +30,8 @@ pub struct Desk {
     /// Print the link and open no browser.
     #[arg(long)]
     no_open: bool,
-    /// Serve the pages to the agency's stewards, as `[desk]` of node.toml says: with its sign-in, and approvals by passkey.
+    /// Serve the desk to the agency's stewards as configured in `[desk]` of node.toml, with sign-in and passkey
+    /// approvals.
     #[arg(long, conflicts_with_all = ["key", "port", "no_open"])]
     service: bool,
 }
@@ -47,7 +49,7 @@ impl Desk {
         tokio::spawn(desk.serve());
         eprintln!("this link opens the desk, once; Ctrl-C closes it:");
         println!("{}", *link);
-        // Goes with the desk.
+        // Keep the browser's launch page until the desk closes.
         let page = (!self.no_open).then(|| browser::open_link(&link));
         if let Some(Err(problem)) = &page {
             eprintln!("note: {problem}: open the link yourself");

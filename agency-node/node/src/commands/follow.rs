@@ -1,4 +1,4 @@
-//! `agency-node follow`: who is told what the audit record says.
+//! The `agency-node follow` commands, which manage notifications about audit events.
 
 use tributary_daemon::follow;
 

@@ -51,7 +51,7 @@ pub struct Cli {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Dir {
-    /// Directory with keys, state and configuration, made by `agency-node enrol`.
+    /// Directory with the node's keys, state and configuration, created by `agency-node enrol`.
     #[arg(long, env = "TRIBUTARY_NODE_DIR", value_name = "DIR")]
     data_dir: PathBuf,
 }
@@ -61,25 +61,26 @@ pub(crate) struct Dir {
 pub(crate) struct Listing {
     #[command(flatten)]
     dir: Dir,
-    /// As JSON.
+    /// Print JSON.
     #[arg(long)]
     json: bool,
 }
 
 impl Dir {
-    /// The directory, which has to be there.
+    /// Opens the data directory, which must exist.
     fn open(&self) -> anyhow::Result<DataDir> {
         DataDir::open(&self.data_dir)
     }
 
-    /// The same with the right to add to the budget book: a running daemon pauses as long as the lock is held.
+    /// Opens the directory with permission to append to the budget ledger. A running daemon pauses while the lock is
+    /// held.
     async fn with_book(&self, command: &str) -> anyhow::Result<(DataDir, DirLock)> {
         let dir = self.open()?;
         let lock = crate::state::aside::take_book(dir.path(), command).await?;
         Ok((dir, lock))
     }
 
-    /// The same for one command alone: a running daemon steps aside as long as the lock is held.
+    /// Opens the directory for exclusive use. A running daemon releases it while the lock is held.
     async fn alone(&self, command: &str) -> anyhow::Result<(DataDir, DirLock)> {
         let dir = self.open()?;
         let lock = crate::state::aside::take(dir.path(), command).await?;
@@ -89,25 +90,27 @@ impl Dir {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Go from an invitation to a serving node: enrolment, dataset, policy, steward, card, and the other agencies' keys.
+    /// Go from an invitation to a serving node: enrolment, dataset, policy, steward, card, and the other agencies'
+    /// keys.
     ///
-    /// On a terminal it asks for what the options leave out. It never replaces what exists, so after an interruption the
-    /// same command goes on. At the end it runs the daemon until Ctrl-C, unless that runs already.
+    /// On a terminal it asks for what the options leave out. It never replaces what exists, so after an interruption
+    /// the same command resumes. At the end it runs the daemon until Ctrl-C, unless that runs already.
     Setup(Box<setup::Setup>),
-    /// List what still prevents work here, each with the command that fixes it. Exit code 1 until nothing does.
+    /// List the problems that prevent this node from working, each with the command that fixes it. Exits with code 1 if
+    /// there are any.
     Doctor(setup::doctor::Doctor),
     /// Create keys, and get a certificate with a one-time token. The keys never leave this machine.
     #[command(alias = "enroll")]
     Enrol(enrol::Enrol),
-    /// Renew the certificate now: with the old one while it is valid, else with a one-time token.
-    /// Signing key, budget book and datasets stay as they are.
+    /// Renew the certificate now, using the old one if it is still valid, or else a one-time token. The signing key,
+    /// budget ledger and datasets are unchanged.
     Renew(renew::Renew),
     /// Print the fingerprints to compare with the central team.
     Fingerprint(Dir),
     /// Register and list the datasets that jobs may ask for.
     #[command(subcommand)]
     Dataset(dataset::Dataset),
-    /// Look at the jobs in progress, or end one here. Jobs that wait for an approval are under `study`.
+    /// Inspect the jobs in progress, or end one at this node. Jobs that await approval are listed under `study`.
     #[command(subcommand)]
     Job(job::Job),
     /// Show which dataset, file, mapping, card and approval were behind a job here, and how many rounds were charged.
@@ -121,7 +124,7 @@ enum Command {
     /// Review, approve or deny studies, and the single jobs and projects that need an approval of their own.
     #[command(subcommand, alias = "requests")]
     Study(requests::Requests),
-    /// Open the data steward's web pages: requests, cards, the budget and the record, on this machine alone.
+    /// Open the desk, the data steward's web interface for requests, dataset cards, budgets and the audit log.
     Desk(desk::Desk),
     /// Manage data stewards, whose signatures count as approvals.
     #[command(subcommand)]
@@ -129,13 +132,13 @@ enum Command {
     /// Manage this agency's own list of the other agencies' signing keys.
     #[command(subcommand)]
     Peers(peers::Peers),
-    /// The node's own record of what was done here, by whom and when.
+    /// Export, verify or recover the node's audit log.
     #[command(subcommand)]
     Audit(audit::Audit),
-    /// Who is told what happens here: by file, syslog, web hook, mail or a program.
+    /// Manage notifications about this node's events, sent by file, syslog, webhook, mail or a program.
     #[command(subcommand)]
     Follow(tributary_daemon::follow::Command<Dir>),
-    /// The time that the node uses.
+    /// Show or reset the time that the node uses.
     #[command(subcommand)]
     Clock(clock::Clock),
     /// Copy the state while the daemon runs, or restore a copy.
@@ -151,29 +154,29 @@ enum Command {
                 PossibleValuesParser::new(TrainerKind::NAMES).try_map(|name| name.parse::<TrainerKind>()))]
         trainer: Option<TrainerKind>,
     },
-    /// Show the daemon, identity, datasets, the jobs in progress and what waits. Fails if the daemon does not run, or
-    /// has no session with the aggregator or no policy.
+    /// Show the daemon, identity, datasets, jobs in progress and pending requests. Fails if the daemon is not running,
+    /// has no session with the aggregator or has no policy.
     Status(Listing),
     /// Report with the exit code alone whether the daemon runs and has a session with the aggregator and a policy:
     /// for containers and monitoring.
     Health {
         #[command(flatten)]
         dir: Dir,
-        /// Only whether it runs.
+        /// Check only that the daemon is running.
         #[arg(long)]
         alive: bool,
     },
-    /// Look at what has been spent of each dataset's privacy budget.
+    /// Inspect and manage each dataset's privacy budget.
     #[command(subcommand)]
     Budget(budget::Budget),
     /// The policy that decides what may run here.
     #[command(subcommand)]
     Policy(policy::Policy),
-    /// Check configuration, policy, keys, budget book, port, files and file modes, and report what is wrong.
+    /// Check configuration, policy, keys, budget ledger, port, files and file modes, and report what is wrong.
     CheckConfig(Dir),
     /// Print every setting of a file, its default and what it means, as Markdown.
     Reference {
-        /// The file.
+        /// The configuration file to describe.
         #[arg(value_enum)]
         file: settings::reference::File,
     },
@@ -185,7 +188,7 @@ enum Command {
     /// Write the manual pages of all commands into a folder.
     #[command(hide = true)]
     Man {
-        /// The folder, which must be there.
+        /// The output folder, which must exist.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },

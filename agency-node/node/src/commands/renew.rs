@@ -14,13 +14,13 @@ use crate::commands::support::io::read_secret;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 
-/// Renew the certificate now: with the old one while it is valid, else with a one-time token.
-/// Signing key, budget book and datasets stay as they are. The daemon must be stopped.
+/// Renew the certificate now, using the old one if it is still valid, or else a one-time token. The signing key, budget
+/// ledger and datasets are unchanged. The daemon must be stopped.
 #[derive(Debug, Args)]
 pub struct Renew {
     #[command(flatten)]
     dir: Dir,
-    /// File with a one-time token or an invitation from the central team, for a certificate that has ended or was
+    /// File with a one-time token or an invitation from the central team, for a certificate that has expired or was
     /// revoked; `-` reads standard input.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
@@ -45,8 +45,8 @@ impl Renew {
 async fn by_certificate(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
     if config.tls.is_some() {
         bail!(
-            "the certificate comes from the agency's own authority ([tls] in node.toml): renew it \
-             there, under the same path; the daemon notices"
+            "the certificate comes from the agency's own authority ([tls] in node.toml): renew it there, under the \
+             same path; the daemon detects the change"
         );
     }
     let credentials = dir.credentials(config)?;
@@ -61,7 +61,7 @@ async fn by_token(dir: &DataDir, config: &Config, token: &str) -> anyhow::Result
     let expected = config.agency.parse()?;
     ensure!(
         *token.member() == expected,
-        "the token is for {}, this node is {}'s",
+        "the token is for {}, but this node belongs to {}",
         token.member(),
         config.agency
     );
@@ -81,7 +81,7 @@ async fn by_token(dir: &DataDir, config: &Config, token: &str) -> anyhow::Result
     let key = VerifyingKey(done.aggregator_signing_key);
     ensure!(
         key == VerifyingKey::from_hex(&config.aggregator_key)?,
-        "the aggregator shows another signing key ({}) than the one that is pinned here; nothing was \
+        "the aggregator presents a signing key ({}) that differs from the one that is pinned here; nothing was \
          changed. Ask the central team by telephone",
         key.fingerprint()
     );

@@ -1,4 +1,4 @@
-//! `agency-node steward`: whose signature counts as an approval.
+//! The `agency-node steward` commands, which register the keys whose signatures count as approvals.
 
 use std::path::{Path, PathBuf};
 
@@ -87,8 +87,8 @@ impl Steward {
                 }
                 ensure!(
                     !context.consent.stewards.contains_key(&name),
-                    "a steward {name} is registered already; `agency-node steward remove {name}` \
-                     first, which voids their approvals"
+                    "a steward {name} is already registered; run `agency-node steward remove {name}` first, which \
+                     voids their approvals"
                 );
                 match (public, key) {
                     (Some(public), _) => {
@@ -98,7 +98,7 @@ impl Steward {
                     }
                     (None, Some(path)) => {
                         let public = make(&name, &path, &passphrase, no_passphrase)?;
-                        // A key that nobody has registered is of no use, and would stand in the way of the next try.
+                        // An unregistered key file is useless and would block the next attempt.
                         add(&context, name, public).await.inspect_err(|_| {
                             if std::fs::remove_file(&path).is_ok() {
                                 eprintln!("{}: removed again", path.display());
@@ -127,7 +127,7 @@ impl Steward {
     }
 }
 
-/// Makes a key file, never over another one.
+/// Creates a key file without overwriting an existing one.
 fn make(
     name: &str,
     path: &Path,
@@ -137,10 +137,10 @@ fn make(
     let passphrase = passphrase.read()?;
     ensure!(
         passphrase.is_some() || no_passphrase,
-        "encrypt the key file with --passphrase-file FILE (`-` reads standard input), or use --no-passphrase: \
-         then whoever copies the file can use the key"
+        "encrypt the key file with --passphrase-file FILE (`-` reads standard input), or use --no-passphrase: then \
+         anyone who copies the file can use the key"
     );
-    ensure!(!path.exists(), "{} is there already; nothing was changed", path.display());
+    ensure!(!path.exists(), "{} already exists; nothing was changed", path.display());
     let key = StewardKey { name: name.to_owned(), identity: Identity::generate()? };
     key.save(path, passphrase.as_deref().map(String::as_str))?;
     let sealed =
@@ -155,14 +155,14 @@ pub(super) async fn add(
     key: VerifyingKey,
 ) -> anyhow::Result<()> {
     if let Some((other, _)) = context.consent.stewards.iter().find(|(_, known)| **known == key) {
-        bail!("this key is registered already, as {other}'s");
+        bail!("this key is already registered to {other}");
     }
     let again = void_approvals(context, &name, KeyKind::File).await?;
     let row = StewardRow { name: name.clone(), key, added: context.now.0.clone() };
     context.record(&event("added", &row.name, key.fingerprint()), Change::AddSteward(&row)).await?;
     println!("{name} is registered with the key {}", key.fingerprint());
     if again > 0 {
-        println!("what was approved under this name before does not count");
+        println!("earlier approvals under this name are void");
     }
     println!("{}", may_approve(&name, context.policy.approval.stewards.get(&name)));
     Ok(())
@@ -177,8 +177,8 @@ pub(crate) async fn add_passkey(
 ) -> anyhow::Result<()> {
     ensure!(
         !context.consent.passkeys.contains_key(name),
-        "{name} has a passkey already; `agency-node steward remove {name} --passkey` first, which voids what it has \
-         approved, and then {name} creates the new one"
+        "{name} already has a passkey; run `agency-node steward remove {name} --passkey` first, which voids its \
+         approvals, and then {name} creates the new one"
     );
     let digits = |text: &str| text.replace(['-', ' '], "").to_ascii_lowercase();
     let mut pending = context.storage.pending_passkeys(name).await?.into_iter();
@@ -191,7 +191,7 @@ pub(crate) async fn add_passkey(
     })?;
     let mut known = context.consent.passkeys.iter();
     if let Some((other, _)) = known.find(|(_, known)| known.public_key == passkey.public_key) {
-        bail!("this passkey is registered already, as {other}'s");
+        bail!("this passkey is already registered to {other}");
     }
     void_approvals(context, name, KeyKind::Passkey).await?;
     let fingerprint = passkey.fingerprint();
@@ -210,19 +210,19 @@ pub(crate) async fn remove_passkey(context: &CommandContext, name: &str) -> anyh
         .record(&event("removed", name, passkey.fingerprint()), Change::RemovePasskey(name))
         .await?;
     void_approvals(context, name, KeyKind::Passkey).await?;
-    println!("the passkey of {name} is removed; what it has approved is void");
+    println!("the passkey of {name} is removed; its approvals are void");
     Ok(())
 }
 
-/// What has signed an approval.
+/// The kind of key that signed an approval.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum KeyKind {
     File,
     Passkey,
 }
 
-/// Takes back what a steward has approved with one kind of key that is not over, for good: else it would count again as soon as the operator registers
-/// the same key. Says how much that was.
+/// Permanently withdraws a steward's approvals of open requests that were signed with one kind of key. Otherwise they
+/// would count again if the same key were registered again. Returns their number.
 async fn void_approvals(
     context: &CommandContext,
     name: &str,
@@ -249,13 +249,13 @@ async fn void_approvals(
     Ok(taken_back)
 }
 
-/// What the policy lets a steward approve, or what to do. Policies need no restart.
+/// Describes which datasets the policy lets a steward approve, or how to add them. Policy changes need no restart.
 fn may_approve(name: &str, datasets: Option<&Vec<String>>) -> String {
     match datasets {
         Some(datasets) => format!("the policy lets {name} approve jobs on {}", datasets.join(", ")),
         None => format!(
-            "the policy does not name {name} yet: add them under approval.stewards. That counts as soon as the file is \
-             saved"
+            "the policy does not name {name} yet: add them under approval.stewards. The change applies as soon as \
+             the file is saved"
         ),
     }
 }
@@ -305,7 +305,7 @@ async fn remove(context: &CommandContext, name: &str) -> anyhow::Result<()> {
             .await?;
         void_approvals(context, name, KeyKind::File).await?;
     }
-    println!("{name} is removed; what they approved is void, also if they are registered again");
+    println!("{name} is removed; their approvals are void, even if they are registered again");
     Ok(())
 }
 
@@ -353,7 +353,7 @@ mod tests {
         assert!(key.exists(), "that of a steward who is registered stays");
     }
 
-    /// Also if a program of before has removed them and taken nothing back.
+    /// This also holds if an earlier version removed the steward without withdrawing the approvals.
     #[tokio::test]
     async fn what_a_removed_steward_has_approved_counts_no_more_with_the_same_key() {
         let (_root, dir, job) = waiting().await;

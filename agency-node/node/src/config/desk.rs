@@ -57,7 +57,7 @@ impl DeskConfig {
         let url = safe_address(&self.address).map_err(|problem| format!("address: {problem}"))?;
         if url.domain().is_none() {
             return Err(
-                "address: a host name, since browsers make no passkey for an IP address".into()
+                "address: must use a host name, since browsers create no passkey for an IP address".into()
             );
         }
         let origin = url.origin().ascii_serialization();
@@ -65,13 +65,13 @@ impl DeskConfig {
             return Err(format!("address: write it as browsers do, {origin}"));
         }
         if self.certificate.is_some() && url.scheme() != "https" {
-            return Err("address: https, since `certificate` is given".into());
+            return Err("address: must use https, since `certificate` is given".into());
         }
         let mut people = BTreeMap::new();
         for (name, person) in &self.stewards {
             check_name(name).map_err(|problem| format!("stewards: {problem}"))?;
             if person.trim().is_empty() {
-                return Err(format!("stewards: {name}: an email address or a subject"));
+                return Err(format!("stewards: {name}: expected an email address or a subject"));
             }
             let same =
                 if is_email_key(person) { person.to_ascii_lowercase() } else { person.clone() };
@@ -103,7 +103,7 @@ mod tests {
     fn mistakes_in_the_section_are_named() {
         for (from, to, says) in [
             ("127.0.0.1:8445", "0.0.0.0:8445", "a proxy in front"),
-            ("https://desk", "http://desk", "address: https"),
+            ("https://desk", "http://desk", "address: must use https"),
             ("desk.example.gov", "192.0.2.1", "a host name"),
             (
                 "desk.example.gov",
@@ -111,7 +111,7 @@ mod tests {
                 "as browsers do, https://desk.example.gov",
             ),
             ("\"17\"", "\"jane@example.gov\"", "the same person"),
-            ("\"17\"", "\"\"", "joe: an email address"),
+            ("\"17\"", "\"\"", "joe: expected an email address"),
             ("https://login", "http://login", "sign_in.issuer"),
         ] {
             let error = parse(&GOOD.replace(from, to)).unwrap_err();

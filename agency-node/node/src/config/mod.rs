@@ -28,8 +28,8 @@ pub(crate) const ENROLLED: [&str; 3] = ["aggregator", "agency", "aggregator_key"
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The aggregator, `https://host:port`, or a list of such addresses where it runs as several processes: the node takes
-    /// the first that answers. It only ever connects outwards.
+    /// The aggregator's address, `https://host:port`, or a list of addresses if it runs as several processes; the node
+    /// uses the first that answers. The node makes only outbound connections.
     #[serde(deserialize_with = "addresses")]
     #[schemars(with = "Addresses")]
     pub aggregator: String,
@@ -37,8 +37,8 @@ pub struct Config {
     pub agency: String,
     /// The aggregator's signing key, pinned at enrolment, hex.
     pub aggregator_key: String,
-    /// What may train: `auto` starts the trainer program that a model needs, `reference` starts none, and `transformers`
-    /// prefers the transformers trainer wherever the policy allows it.
+    /// The trainer to use: `auto` starts the trainer program that a model needs, `reference` starts none, and
+    /// `transformers` prefers the transformers trainer wherever the policy allows it.
     #[serde(default)]
     pub trainer: TrainerKind,
     /// The trainer program, relative to this file; `tributary-trainer` beside `agency-node` if it is left out.
@@ -56,7 +56,7 @@ pub struct Config {
     /// and takes longer. If it is left out, it does so where activations would exceed 4 GiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gradient_checkpointing: Option<bool>,
-    /// Longest time in seconds that a trainer program may stay silent; then it is ended, and the attempt with it. The
+    /// Maximum seconds that a trainer program may stay silent before it is terminated and the attempt fails. The
     /// transformers trainer reports progress after each record, the libtorch trainer after some thousand rows.
     #[serde(default = "default_patience")]
     pub trainer_seconds: u64,
@@ -69,10 +69,10 @@ pub struct Config {
     /// Whether the daemon refuses to start unless its cryptography is a module in FIPS mode.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub require_fips: bool,
-    /// Longest pause between attempts to reach the aggregator, seconds.
+    /// Maximum delay between attempts to reach the aggregator, in seconds.
     #[serde(default = "default_backoff")]
     pub max_backoff_seconds: u64,
-    /// Seconds between signs of life on an idle session.
+    /// Seconds between heartbeats on an idle session.
     #[serde(default = "default_heartbeat")]
     pub heartbeat_seconds: u64,
     /// Seconds between checks whether the certificate is due for renewal or the authorities have changed.
@@ -81,51 +81,51 @@ pub struct Config {
     /// Address of the listener for metrics and health; there is none if it is left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
-    /// The way to the aggregator: `http://host:port` of a proxy, or `none` to go directly whatever
-    /// the environment says. Left out: `HTTPS_PROXY` and `NO_PROXY` decide.
+    /// The proxy for connections to the aggregator, as `http://host:port`, or `none` to connect directly regardless of
+    /// the environment. If left out, `HTTPS_PROXY` and `NO_PROXY` apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
-    /// Seconds for the running attempt to come to its end when the daemon is asked to stop.
+    /// Seconds that a running attempt may take to finish when the daemon is asked to stop.
     #[serde(default = "default_drain")]
     pub drain_seconds: u64,
-    /// Threads that train, and that mask and hash a vector; as many as there are cores if it is left out.
+    /// Number of threads for training, masking and hashing; the number of cores if left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub threads: Option<NonZeroUsize>,
-    /// Where trainer programs compute.
+    /// The device on which trainer programs compute.
     #[serde(default)]
     pub device: Device,
-    /// The precision of a base model and of the products of linear maps.
+    /// The numeric precision of a base model and of the matrix products in linear layers.
     #[serde(default)]
     pub precision: Precision,
-    /// Rows that a network computes at a time, in place of the job's `microbatch`: more take more memory and,
-    /// on a GPU, less time.
+    /// Number of rows that a network processes at a time, overriding the job's `microbatch`. Larger values use more
+    /// memory and are faster on a GPU.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub microbatch: Option<NonZeroUsize>,
-    /// Program, by its full path, and arguments that are started when a job or a study waits for a data steward: to send
-    /// a mail or open a ticket. No shell reads them. `TRIBUTARY_JOB` (the hash), `TRIBUTARY_JOB_NAME`,
-    /// `TRIBUTARY_DATASET`, `TRIBUTARY_KIND` (`job`, `study` or `project`) and `TRIBUTARY_TITLE` are in its environment. Once for
-    /// each job and study, again when an approval has ended, and again if it failed (up to five times, with growing
-    /// pauses) or the node stopped meanwhile, and when a second steward is needed. It runs as the node's user, within the
-    /// limits of the service unit, for a minute at most. The title is free text: quote it in shell scripts.
+    /// A program (full path) and its arguments, run when a job or study needs a data steward, for example to send mail
+    /// or open a ticket. No shell is involved. Its environment has `TRIBUTARY_JOB` (the hash), `TRIBUTARY_JOB_NAME`,
+    /// `TRIBUTARY_DATASET`, `TRIBUTARY_KIND` (`job`, `study` or `project`) and `TRIBUTARY_TITLE`. It runs once per job
+    /// and study, and again when an approval expires, when a second steward is needed, if the node stopped during the
+    /// call, or after a failure (up to five tries, with increasing delays). It runs as the node's user, within the
+    /// service unit's limits, for at most a minute. The title is free text: quote it in shell scripts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub on_request: Vec<String>,
-    /// Who is told what happens here, or gets a copy of the audit record.
+    /// Targets that receive notifications about events, or a copy of the audit log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub follow: Vec<FollowConfig>,
     /// A certificate of the agency's own authority; without it the aggregator's authority issues
     /// one, and the node renews it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<OwnTls>,
-    /// The data stewards' web pages as a service, with the agency's own sign-in.
+    /// Settings for running the desk as a service, with the agency's own sign-in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub desk: Option<DeskConfig>,
 }
 
-/// Where a certificate of the agency's own authority lies. Paths are relative to the data directory.
+/// The files of a certificate from the agency's own authority. Paths are relative to the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OwnTls {
-    /// The certificate and what links it to its authority, leaf first, PEM.
+    /// The certificate chain in PEM format, leaf first.
     pub certificate: PathBuf,
     /// Its private key, PKCS#8 PEM, readable by this node's user alone.
     pub key: PathBuf,
@@ -140,7 +140,7 @@ enum Addresses {
     Several(Vec<String>),
 }
 
-/// As the transport takes them: with commas between them.
+/// Joins the addresses with commas, as the transport expects.
 fn addresses<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     Ok(match Addresses::deserialize(from)? {
         Addresses::One(address) => address,
@@ -179,7 +179,7 @@ impl Config {
         self.threads.unwrap_or_else(cores)
     }
 
-    /// What training may use under a policy.
+    /// Returns the compute resources that training may use under a policy.
     pub fn compute(&self, policy: &Policy) -> Compute {
         let Self { device, precision, microbatch, .. } = *self;
         let (threads, sums) = (policy.threads(self.threads()), policy.bytes_of_further_threads());
@@ -209,7 +209,7 @@ impl Config {
     /// Parses and checks the text.
     ///
     /// # Errors
-    /// What is wrong, in words.
+    /// Describes the invalid setting.
     pub fn parse(text: &str) -> Result<Self, String> {
         let config: Self = tributary_settings::parse(text).map_err(|e| e.to_string())?;
         if !address::each(&config.aggregator).all(|one| one.starts_with("https://")) {
@@ -234,7 +234,7 @@ impl Config {
         if let Some(desk) = &config.desk {
             desk.check().map_err(|problem| format!("desk.{problem}"))?;
             if Some(desk.listen) == config.metrics {
-                return Err("desk.listen: an address of its own, not that of metrics".into());
+                return Err("desk.listen must differ from the metrics address".into());
             }
         }
         Target::all(&config.follow, &KINDS, Path::new(""))?;
@@ -257,9 +257,9 @@ mod tests {
         let slips =
             sample.replace("aggregator_key", "agregator_key").replace("agency =", "agncy =");
         let slips = Config::parse(&slips).unwrap_err();
-        assert!(slips.contains("is `aggregator_key` meant?"), "{slips}");
-        assert!(slips.contains("is `agency` meant?"), "{slips}");
-        // What is in comments works, too.
+        assert!(slips.contains("did you mean `aggregator_key`?"), "{slips}");
+        assert!(slips.contains("did you mean `agency`?"), "{slips}");
+        // The commented-out settings are valid too.
         let own: String =
             sample.lines().map(|l| format!("{}\n", l.trim_start_matches("#= "))).collect();
         assert!(

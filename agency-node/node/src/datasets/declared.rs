@@ -1,26 +1,26 @@
-//! Whether a table fits the number of records that is declared for it: for the agency's own people alone.
+//! Compares a table's size with its declared number of records, for the agency's own staff only.
 //!
-//! All parties make room for the declared number, and what comes to more is cut off. Others must not hear of that,
-//! since it says something about the number of rows. To count these takes reading the table, so the daemon notes what
-//! it found for a question, in a small file for `status`.
+//! All parties size their sums for the declared number, and larger totals are clamped. Other parties must not learn of
+//! that, because it reveals something about the row count. Counting requires reading the table, so the daemon saves the
+//! count from each query in a small file for `status`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::state::storage::DatasetRow;
 
-/// The least that is declared where nobody names a number.
+/// The smallest default declared count.
 const LEAST: u64 = 100;
 
-/// What is declared where nobody names a number, in tenths of a power of ten. Each is at most half as much again as the one
-/// before: a number far above the table's makes everybody's sums coarser and training slower.
+/// The default declared counts, in tenths of a power of ten. Each is at most 1.5 times the previous one, because a
+/// count far above the table's makes all sums coarser and training slower.
 const STEPS: [u64; 7] = [10, 15, 20, 30, 40, 60, 80];
 
-/// What is declared for a table of so many rows where nobody names a number: the next round one that leaves a tenth of room.
+/// Returns the default declared count for a table: the next round number that leaves 10 % of room.
 ///
-/// It is public and no budget counts it. So all tables of up to 90 rows have the same, and above that one row shows only
-/// where a table has just as many rows as one of these numbers leaves room for: 136, 181, 272, 363, 545, 727, 909 and so on.
-/// None of these is round itself, as sizes of extracts often are.
+/// The count is public and is not charged to any budget. All tables of up to 90 rows get the same one. Above that, a
+/// single row matters only at the boundaries 136, 181, 272, 363, 545, 727, 909 and so on. No boundary is a round
+/// number, as the sizes of extracts often are.
 pub fn default_for(rows: u64) -> u64 {
     let wanted = rows.saturating_add(rows.div_ceil(10));
     let powers = std::iter::successors(Some(LEAST / 10), |unit| unit.checked_mul(10));
@@ -28,41 +28,41 @@ pub fn default_for(rows: u64) -> u64 {
     numbers.find(|number| *number >= wanted).unwrap_or(wanted)
 }
 
-/// File of the data directory with the rows that the daemon found last, by dataset.
+/// File in the data directory with the daemon's latest row count of each dataset.
 const NOTE: &str = "rows.json";
 
-/// What to say of a table with more rows than are declared.
+/// Returns a warning if a table has more rows than declared.
 pub fn beyond(dataset: &str, declared: u64, rows: u64) -> Option<String> {
     (rows > declared).then(|| {
         format!(
-            "the table has {rows} rows, and {declared} are declared. Jobs make room for the declared number: counts of \
-             more rows may be cut off, which makes sums and means wrong, too, and training may leave rows out or take \
-             steps that are too long. Declare more, with room for growth: `agency-node dataset \
-             declare {dataset} --declared-records N`"
+            "the table has {rows} rows, and {declared} are declared. Jobs are sized for the declared number: counts \
+             of more rows may be cut off, which makes sums and means wrong, too, and training may leave rows out or \
+             take steps that are too long. Declare more, with room for growth: `agency-node dataset declare \
+             {dataset} --declared-records N`"
         )
     })
 }
 
-/// The same, and what to say of a table with far fewer rows.
+/// Returns a warning if a table has more, or far fewer, rows than declared.
 pub fn remark(dataset: &str, declared: u64, rows: u64) -> Option<String> {
     let few = || {
         format!(
-            "the table has {rows} rows, less than half of the {declared} that are declared: was the file copied to its \
-             end?"
+            "the table has {rows} rows, less than half of the {declared} that are declared: was the file copied \
+             completely?"
         )
     };
-    // The least that is declared by itself says nothing about a small table.
+    // The smallest default count is expected to exceed a small table.
     let is_few = declared != LEAST && rows < declared / 2;
     beyond(dataset, declared, rows).or_else(|| is_few.then(few))
 }
 
-/// The rows that the daemon found last, by dataset.
+/// Returns the daemon's latest row count of each dataset.
 pub fn noted(data_dir: &Path) -> BTreeMap<String, u64> {
     let text = std::fs::read(data_dir.join(NOTE)).unwrap_or_default();
     serde_json::from_slice(&text).unwrap_or_default()
 }
 
-/// Tells the log and `status` how a dataset's table fits.
+/// Reports a dataset's row count to the log and to `status`.
 #[derive(Debug)]
 pub struct Watch {
     data_dir: PathBuf,
@@ -71,13 +71,13 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Of a registered dataset.
+    /// Creates the watch for a registered dataset.
     pub fn of(data_dir: &Path, row: &DatasetRow) -> Self {
         let (data_dir, dataset) = (data_dir.to_owned(), row.name.clone());
         Self { data_dir, dataset, declared: row.declared_records }
     }
 
-    /// The table has so many rows.
+    /// Records the table's current row count.
     pub fn found(&self, rows: u64) {
         if let Some(remark) = remark(&self.dataset, self.declared, rows) {
             tracing::warn!("dataset {}: {remark}", self.dataset);
@@ -85,8 +85,8 @@ impl Watch {
         let mut all = noted(&self.data_dir);
         all.insert(self.dataset.clone(), rows);
         let text = serde_json::to_vec(&all).unwrap_or_default();
-        // Each time, so that an answer takes as long whether the number has changed or not. Without room on the disk
-        // only `status` misses it.
+        // Always write the file, so that a query's duration does not reveal whether the count changed. On a full disk,
+        // only `status` is affected.
         let _ = tributary_files::save(&self.data_dir.join(NOTE), &text, true);
     }
 }
@@ -102,7 +102,7 @@ mod tests {
         assert!(more.contains("1001 rows, and 1000 are declared"), "{more}");
         assert!(more.contains("dataset declare d "), "{more}");
         assert_eq!(remark("d", 1000, 1001), Some(more));
-        assert!(remark("d", 1000, 499).unwrap().contains("copied to its end?"));
+        assert!(remark("d", 1000, 499).unwrap().contains("copied completely?"));
         assert_eq!(beyond("d", 1000, 499), None);
     }
 
@@ -120,7 +120,7 @@ mod tests {
             let declared = default_for(rows);
             assert!(rows * 11 <= declared * 10 && remark("d", declared, rows).is_none(), "{rows}");
         }
-        // No remark about a table whose smallness is the reason.
+        // No warning if the difference arises only because the table is small.
         assert_eq!(remark("d", default_for(3), 3), None);
     }
 

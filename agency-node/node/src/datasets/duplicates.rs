@@ -1,8 +1,7 @@
-//! Whether two registered files hold the same records: the same file, a copy, or rows in common.
+//! Detects registered files that hold the same records: the same file, a copy, or overlapping rows.
 //!
-//! For the operator who registers a dataset. What it finds stays at the agency. It cannot see that a
-//! file was edited, sorted by column or exported again: that two tables hold the same people is for
-//! people to know.
+//! The results are for the operator and stay at the agency. A file that was edited, sorted by column or exported again
+//! may go undetected, so staff must still know whether two tables contain the same people.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{File, Metadata};
@@ -21,7 +20,7 @@ use crate::state::storage::DatasetRow;
 /// Share of the rows of the smaller table from which two tables count as overlapping.
 pub const NOTABLE: f64 = 0.1;
 
-/// How a file is known already.
+/// The way in which a file duplicates a registered one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DuplicateKind {
     /// The same path.
@@ -35,9 +34,9 @@ pub enum DuplicateKind {
 impl std::fmt::Display for DuplicateKind {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::Path => "is registered already",
-            Self::Link => "is another path to a file that is registered already",
-            Self::Copy => "is a copy of a file that is registered already",
+            Self::Path => "is already registered",
+            Self::Link => "is another path to a file that is already registered",
+            Self::Copy => "is a copy of a file that is already registered",
         })
     }
 }
@@ -50,8 +49,8 @@ pub fn content_hash(path: &Path) -> io::Result<String> {
     content_hash_by(path, &mut |file, _| file_hash(file))
 }
 
-/// The same, with the hash of each file from whoever may know it already. That one gets the file as the system described
-/// it before anything of it was read.
+/// Like `content_hash`, but calls `hash_file` for each file, which may use a cache. The callback receives the metadata
+/// from before the file is read.
 ///
 /// # Errors
 /// From the file system.
@@ -102,7 +101,7 @@ pub fn duplicates_of<'a>(
     duplicates_by(path, content, known, &mut |there| content_hash(there).ok())
 }
 
-/// The same with the hashes of registered datasets from whoever may know them.
+/// Like `duplicates_of`, with a callback that supplies the registered datasets' hashes.
 fn duplicates_by<'a>(
     path: &Path,
     content: &str,
@@ -127,8 +126,7 @@ fn duplicates_by<'a>(
     known.iter().filter_map(|row| Some((row, same(row)?))).collect()
 }
 
-/// Pairs of registered datasets that are the same file or copies now, as the caller's rule says that
-/// they must not be.
+/// Returns the pairs of registered datasets that are now duplicates, except those that `allowed` permits.
 pub fn conflicts(
     known: &[DatasetRow],
     allowed: impl Fn(&str, &str) -> bool,
@@ -136,7 +134,7 @@ pub fn conflicts(
     conflicts_by(known, allowed, |path| content_hash(path).ok())
 }
 
-/// The same; `read` is asked once at most for the hash of each.
+/// Like `conflicts`, calling `read` at most once per path.
 fn conflicts_by(
     known: &[DatasetRow],
     allowed: impl Fn(&str, &str) -> bool,
@@ -237,7 +235,7 @@ mod tests {
         assert_eq!(of("link.csv"), Some(DuplicateKind::Link));
         assert_eq!(of("copy.csv"), Some(DuplicateKind::Copy));
         assert_eq!(of("other.csv"), None);
-        // The registered file has moved on: its first content is known, and its present one.
+        // The registered file has changed. Both its original and its current content are recognised.
         write("a.csv", "x\n2\n");
         assert_eq!(of("copy.csv"), Some(DuplicateKind::Copy));
         assert_eq!(of("other.csv"), Some(DuplicateKind::Copy));

@@ -1,5 +1,5 @@
-//! Whether a registered table still has the columns that its mapping and its card name, after somebody has replaced it. Reads
-//! a header, or the first rows where there is none, so that it can be asked beside every page and command. Knows no job.
+//! Checks that a replaced table still has the columns that its mapping and card name. It reads only the header, or the
+//! first rows if there is none, so it is cheap enough for every page and command. It is independent of jobs.
 
 use std::fs::File;
 use std::path::Path;
@@ -20,8 +20,8 @@ pub fn unreadable(row: &DatasetRow) -> Option<String> {
     File::open(&row.path).err().map(|error| format!("{} cannot be read: {error}", row.path))
 }
 
-/// What does not fit any more, and what to do; `card` is the published one, canonical text. Nothing about a file that is
-/// missing, a folder of texts or pictures, or a database.
+/// Describes a mismatch and its remedy. `card` is the published card's canonical text. Missing files, folders of texts
+/// or images, and databases are not checked.
 pub fn problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
     let kind = Kind::parse(&row.source.kind).ok()?;
     let is_file = !Path::new(&row.path).is_dir();
@@ -51,8 +51,8 @@ pub fn problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
     let mapped: Vec<String> = mapping.columns().map(str::to_owned).collect();
     if let Some(problem) = lacks(&mapped) {
         return Some(format!(
-            "the file does not fit its mapping any more: {problem}. Correct the file, or the mapping: \
-             `agency-node dataset map {name}`"
+            "the file no longer fits its mapping: {problem}. Correct the file, or the mapping: `agency-node dataset \
+             map {name}`"
         ));
     }
     let card = DatasetCard::from_canonical(card?).ok()?;
@@ -70,12 +70,12 @@ pub fn problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
         ),
     };
     Some(format!(
-        "the file does not have what its card promises: {problem}{may_show}. Correct the file, map the column, or publish \
-         another card: `agency-node dataset card {name}`"
+        "the file does not match its card: {problem}{may_show}. Correct the file, map the column, or publish another \
+         card: `agency-node dataset card {name}`"
     ))
 }
 
-/// The columns of which none of the first rows has a cell.
+/// Reports the columns that have no cell in any of the first rows.
 fn never_there(table: &mut dyn Table, columns: &[String]) -> Option<String> {
     let (mut row, mut rows, mut seen) = (Row::default(), 0, vec![false; columns.len()]);
     while rows < FIRST_ROWS && !seen.iter().all(|seen| *seen) && table.next(&mut row).ok()? {
@@ -127,14 +127,14 @@ mod tests {
             problem(&row, Some(&card))
         };
         assert_eq!(found("t.csv", "ward,Readmit 30d\na,1\n", Some(MAPPING)), None);
-        // Whatever is below it.
+        // The rows below the header do not matter.
         assert_eq!(found("t.csv", "ward,Readmit 30d\n\"a,1,,,,\n", Some(MAPPING)), None);
         let mapped = found("t.csv", "ward,Readmitted 30d\na,1\n", Some(MAPPING)).unwrap();
         assert!(mapped.contains("columns.back") && mapped.contains("Readmitted 30d"), "{mapped}");
         assert!(mapped.contains("dataset map d"), "{mapped}");
         let shown = found("t.csv", "wards,x\na,1\n", None).unwrap();
         assert!(shown.contains("card") && shown.contains("\"wards\""), "{shown}");
-        // Every line may have other columns: the first ones tell.
+        // Each JSON line may have different columns, so the first lines are examined.
         let lines = "{\"x\": 1}\n{\"ward\": \"a\"}\n";
         assert_eq!(found("t.jsonl", lines, None), None);
         let renamed = found("t.jsonl", "{\"wards\": \"a\"}\n", None).unwrap();

@@ -1,6 +1,6 @@
-//! Datasets that are retired: their sources lie here, out of reach of new jobs, until somebody takes that back.
+//! Holds the sources of retired datasets, out of reach of new jobs, until they are reinstated.
 //!
-//! The dataset of a job in progress stays with the engine until the job is over. Knows names and no records.
+//! A running job's dataset stays with the engine until the job ends. This module reads no records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ pub struct RetiredDatasets {
     changed: bool,
 }
 
-// A source reads files and has nothing to show.
+// Sources are closures and cannot be printed.
 impl std::fmt::Debug for RetiredDatasets {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RetiredDatasets").field("retired", &self.retired).finish_non_exhaustive()
@@ -22,7 +22,7 @@ impl std::fmt::Debug for RetiredDatasets {
 }
 
 impl RetiredDatasets {
-    /// Takes the names of all datasets that are retired now.
+    /// Sets the names of all retired datasets.
     pub fn retire(&mut self, names: BTreeSet<String>) {
         self.retired = names;
     }
@@ -32,7 +32,7 @@ impl RetiredDatasets {
         self.changed |= engine.withdraw_retired(&self.retired, &mut self.sources);
     }
 
-    /// Notes that the engine has got a dataset anew.
+    /// Records that the engine received a new source for a dataset.
     pub fn replaced(&mut self, name: &str) {
         self.sources.remove(name);
         self.changed = true;
@@ -43,13 +43,12 @@ impl RetiredDatasets {
         self.changed = true;
     }
 
-    /// Whether other datasets are on offer than those that were [`announced`](Self::announced), or other cards of them,
-    /// or one is withdrawn.
+    /// Returns whether the datasets, cards or withdrawals have changed since they were [`announced`](Self::announced).
     pub fn has_changed(&self) -> bool {
         self.changed
     }
 
-    /// The aggregator is told what is on offer now.
+    /// Records that the current datasets were announced to the aggregator.
     pub fn announced(&mut self) {
         self.changed = false;
     }
@@ -73,19 +72,19 @@ mod tests {
         assert!(retired_datasets.has_changed() && federation.engines[0].datasets().count() == 0);
         let JobAnswer::Refused { code, .. } = federation.answer(0) else { panic!("accepted") };
         assert_eq!(code, RefusalCode::UnknownDataset);
-        // Taken back.
+        // The dataset is reinstated.
         retired_datasets.announced();
         retired_datasets.retire(BTreeSet::new());
         retired_datasets.update(&mut federation.engines[0]);
         assert!(retired_datasets.has_changed());
         assert_eq!(federation.answer(0), JobAnswer::Accepted);
-        // In a job it stays.
+        // A running job keeps its dataset.
         retired_datasets.announced();
         retired_datasets.retire(["d".to_owned()].into());
         retired_datasets.update(&mut federation.engines[0]);
         assert!(!retired_datasets.has_changed() && federation.engines[0].datasets().count() == 1);
         assert_eq!(federation.answer(0), JobAnswer::Accepted);
-        // A question beside it is a new job.
+        // A concurrent query counts as a new job, and is refused.
         federation.change(ask);
         let JobAnswer::Refused { code, .. } = federation.answer(0) else { panic!("accepted") };
         assert_eq!(code, RefusalCode::UnknownDataset);

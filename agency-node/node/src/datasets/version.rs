@@ -1,7 +1,7 @@
-//! The version of a dataset: a name for what its file holds now, as approvals bind to it.
+//! Dataset versions, which identify a file's contents so that approvals can be bound to them.
 //!
-//! A hash of a small table would be a hash of its records: whoever holds it can try tables. So the bytes
-//! are hashed with a salt that never leaves the node, and the version says nothing to anybody else.
+//! A plain hash of a small table would let its holder test guesses about the records. The contents are therefore hashed
+//! with a salt that never leaves the node, and the version reveals nothing to other parties.
 
 use std::collections::BTreeMap;
 use std::fs::Metadata;
@@ -16,10 +16,10 @@ use crate::state::storage::{DatasetRow, Source};
 /// Bytes of a version: enough that no two files share one by chance or on purpose.
 const BYTES: usize = 16;
 
-/// Steps in which the coarsest clocks of file systems count. Two changes within one have the same time.
+/// The coarsest timestamp resolution of file systems. Two changes within it may have the same timestamp.
 const TICK: Duration = Duration::from_secs(2);
 
-/// Names what a file or folder holds; reads a file again only where the system says that it was touched.
+/// Computes the version of a file or folder, rereading only files whose metadata changed.
 #[derive(Debug)]
 pub struct Versions {
     path: PathBuf,
@@ -27,55 +27,53 @@ pub struct Versions {
     known: Known,
 }
 
-/// Hashes of the files that were there at the last look and had not just been written, by their paths.
+/// Cached hashes by path, for files that existed at the last check and had not just been written.
 type Known = Arc<Mutex<BTreeMap<PathBuf, (FileStamp, String)>>>;
 
-/// What changes when a file is written, replaced or given another date.
+/// The metadata that changes when a file is written, replaced or redated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct FileStamp {
     length: u64,
     modified: Option<SystemTime>,
-    /// Device, inode, and seconds and nanoseconds of the last change of either content or dates: the
-    /// last cannot be set back by the file's owner.
+    /// Device, inode, and the ctime in seconds and nanoseconds. The file's owner cannot set the ctime back.
     system: (u64, u64, i64, i64),
 }
 
 impl Versions {
-    /// Of a registered dataset: another mapping makes another version.
+    /// Creates the tracker of a registered dataset. A different mapping gives a different version.
     pub fn of(row: &DatasetRow, salt: &[u8]) -> Self {
         Self::shared(Path::new(&row.path), &salted(&row.source, salt))
     }
 
-    /// With what this process knows of the path already: every page of the desk asks anew.
+    /// Creates a tracker that uses the process-wide cache, because every desk page asks again.
     fn shared(path: &Path, salt: &[u8]) -> Self {
         static ALL: Mutex<BTreeMap<PathBuf, Known>> = Mutex::new(BTreeMap::new());
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
         Self { known: all.entry(path.to_owned()).or_default().clone(), ..Self::new(path, salt) }
     }
 
-    /// Of a file or folder.
+    /// Creates a tracker for a file or folder.
     pub fn new(path: &Path, salt: &[u8]) -> Self {
         Self { path: path.to_owned(), salt: salt.to_owned(), known: Known::default() }
     }
 
-    /// The version of what the file holds now.
+    /// Returns the version of the current contents.
     ///
     /// # Errors
-    /// If it cannot be read; the words name its path and stay here.
+    /// Fails if the file is unreadable. The message contains its path and must stay at the agency.
     pub fn now(&self) -> Result<String, String> {
         self.at(SystemTime::now)
     }
 
-    /// The same by another clock.
+    /// Returns the current version, using the given clock.
     fn at(&self, clock: impl Fn() -> SystemTime) -> Result<String, String> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let mut before = std::mem::take(&mut *known);
-        // A folder does not say that something within it was touched, so each of its files is asked. That is enough:
-        // nobody but the system sets the time of a file's last change. What was written just now could be written again
-        // at the same time, and is not remembered. A folder is listed anew at every look, so files that come, go or get
-        // other names are seen, too.
+        // A folder's metadata does not reflect changes to its files, so check each file. That suffices because only
+        // the system sets the ctime. A file that was just written could change again with the same timestamp, so it is
+        // not cached. The folder is listed every time, which detects added, removed and renamed files.
         let content = duplicates::content_hash_by(&self.path, &mut |file, meta| {
-            // If it is written to from now on, the next look reads it again.
+            // Any later write changes the stamp, so the next check rereads the file.
             let stamp = FileStamp::of(meta);
             let (path, hash) = match before.remove_entry(file) {
                 Some((path, (then, hash))) if then == stamp => (path, hash),
@@ -92,7 +90,7 @@ impl Versions {
             Ok(hash)
         });
         let content = content.map_err(|error| {
-            // The others need not be read again because of one that cannot be.
+            // Keep the other files' hashes when one file is unreadable.
             known.append(&mut before);
             format!("{}: {error}", self.path.display())
         })?;
@@ -100,7 +98,7 @@ impl Versions {
     }
 }
 
-/// The salt for a dataset that is read in a way of its own: its versions are others.
+/// Derives a dataset's salt from its format and mapping, so that they affect its version.
 pub fn salted(source: &Source, salt: &[u8]) -> Vec<u8> {
     if *source == Source::default() {
         return salt.to_owned();
@@ -123,8 +121,8 @@ impl FileStamp {
         Self { length: meta.len(), modified: meta.modified().ok(), system }
     }
 
-    /// Whether a change from now on has another time than the last one, which may also be from the future, by a clock that
-    /// was wrong.
+    /// Returns whether any further change would get a different timestamp. The last change may be dated in the future
+    /// by a wrong clock.
     fn is_settled(&self, now: SystemTime) -> bool {
         let (_, _, seconds, nanoseconds) = self.system;
         let since = Duration::new(seconds.unsigned_abs(), nanoseconds.unsigned_abs() as u32);
@@ -173,7 +171,7 @@ mod tests {
         let anew = || Versions::new(dir.path(), b"salt").now().unwrap();
         let first = look();
         assert_eq!((&look(), &anew()), (&first, &first));
-        // What is remembered of an untouched file counts.
+        // The cached hash of an unmodified file is used.
         let remember = |name: &str, hash: &str| {
             versions.known.lock().unwrap().get_mut(&file(name)).unwrap().1 = hash.to_owned();
         };
@@ -188,7 +186,7 @@ mod tests {
         assert_eq!(versions.known.lock().unwrap().len(), 2, "what is gone is forgotten");
     }
 
-    /// Else a file that is replaced within one tick of the system's clock, by one as long, would keep its version.
+    /// Otherwise a file that is replaced within one clock tick by another of the same length would keep its version.
     #[test]
     fn what_was_written_just_now_is_not_remembered() {
         let dir = tempfile::tempdir().unwrap();

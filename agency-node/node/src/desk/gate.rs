@@ -1,5 +1,5 @@
-//! The gate in front of all pages: only the desk's own address is answered, only a session sees anything, and
-//! only forms of that session change anything. It puts the frame around what a page says.
+//! Middleware for all pages. It requires the desk's own host name, a session for viewing, and the session's form token
+//! for changes. It also wraps page content in the site layout.
 
 use std::sync::Arc;
 
@@ -19,10 +19,10 @@ use crate::commands::support::context::CommandContext;
 use crate::state::audit;
 use crate::state::storage::Storage;
 
-/// What the site is called.
+/// The site's title.
 const SITE: &str = "Tributary desk";
 
-/// Where one can go from everywhere.
+/// The navigation links.
 const SECTIONS: [(&str, &str); 6] = [
     ("Overview", "/"),
     ("Requests", "/requests"),
@@ -32,14 +32,14 @@ const SECTIONS: [(&str, &str); 6] = [
     ("Datasets", "/datasets"),
 ];
 
-/// A look at a page by whoever is signed in.
+/// The context of an authenticated request.
 #[derive(Clone)]
 pub struct Visit {
-    /// What pages are made from.
+    /// The desk's shared state.
     pub desk: Arc<Desk>,
     /// The steward, if the desk is a service.
     pub steward: Who,
-    /// What forms of this session carry.
+    /// The session's CSRF token.
     pub token: String,
 }
 
@@ -75,36 +75,36 @@ impl Visit {
 
     /// The node's state, which needs no policy.
     pub async fn storage(&self) -> Result<Storage, PageContent> {
-        // A daemon may be writing the book just now: its newest head is the daemon's to check.
+        // Skip the head check, because a running daemon may be writing the ledger.
         self.desk.dir.storage_as_it_is().await.map_err(refused)
     }
 }
 
-/// A page that cannot be shown, or a form that changes nothing: why, and what to do.
+/// Builds an error page with a reason and remedy.
 pub fn problem(status: StatusCode, title: &str, text: &str) -> PageContent {
     PageContent { status, ..PageContent::new(title, html! { p.problem { (text) } }) }
 }
 
 /// The page for an address that this desk does not have.
 pub fn no_such_page() -> PageContent {
-    problem(StatusCode::NOT_FOUND, "There is no such page", "What there is stands at the top.")
+    problem(StatusCode::NOT_FOUND, "There is no such page", "The available pages are listed at the top.")
 }
 
-/// What a command would say that ends with this error.
+/// Builds an error page with the message that a command would print.
 pub fn refused(error: impl Into<anyhow::Error>) -> PageContent {
     let error: anyhow::Error = error.into();
     problem(StatusCode::CONFLICT, "This is not possible now", &format!("{error:#}"))
 }
 
-/// Lets a request through to its page, or says why not.
+/// Admits a request to its page, or responds with an error.
 pub async fn gate(State(desk): State<Arc<Desk>>, request: Request, next: Next) -> Response {
-    // A site can have its own name lead to this machine: then the browser says that name.
+    // Reject DNS rebinding: another site's name may resolve to this machine, and the browser then sends that name.
     if request.headers().get(HOST).map(HeaderValue::as_bytes) != Some(desk.host.as_bytes()) {
         let text = match desk.service() {
             Ok(_) => {
-                "the desk answers at desk.address alone; a proxy has to pass the browser's Host header on\n"
+                "the desk answers only at desk.address; a proxy has to pass the browser's Host header on\n"
             }
-            Err(_) => "the desk answers at the address that its command has printed alone\n",
+            Err(_) => "the desk answers only at the address that its command printed\n",
         };
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
     }
@@ -160,10 +160,10 @@ async fn admit(
     Ok(request)
 }
 
-/// Puts the frame around a sheet; leaves the style and redirections as they are.
+/// Wraps page content in the site layout. Style sheets and redirects pass through unchanged.
 fn framed(session: Option<&Session<Who>>, address: &str, mut response: Response) -> Response {
     let Some(sheet) = response.extensions_mut().remove::<PageContent>() else { return response };
-    // The name under which the audit record has what is done here.
+    // The name under which the audit log records this user's actions.
     let steward = session.and_then(|session| session.who.as_deref());
     let name = steward.map_or_else(audit::operator, |steward| steward.name.clone());
     let own_page = steward.map(|_| ("Passkey", passkey::PAGE));
@@ -182,7 +182,7 @@ fn framed(session: Option<&Session<Who>>, address: &str, mut response: Response)
         main: &sheet.main,
     };
     let mut framed = web::page(sheet.status, page.render(), sheet.reload);
-    // A sign-in sets cookies, and leads on by a header.
+    // A sign-in sets cookies and redirects with a header.
     for name in [SET_COOKIE, REFRESH] {
         for value in response.headers().get_all(&name) {
             framed.headers_mut().append(&name, value.clone());

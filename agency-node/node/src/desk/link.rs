@@ -1,4 +1,4 @@
-//! The link into the desk: it works once, for whoever sits at the terminal where it is printed.
+//! The one-time link that opens the desk, printed to the terminal.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -6,22 +6,22 @@ use anyhow::anyhow;
 use aws_lc_rs::{constant_time, rand};
 use zeroize::Zeroizing;
 
-/// What is still to be used.
+/// The link's secret, until it is used.
 pub struct Link(Mutex<Option<Zeroizing<String>>>);
 
 impl Link {
-    /// A fresh one, and its secret.
+    /// Generates a link and returns it with its secret.
     ///
     /// # Errors
     /// If there is no randomness.
     pub fn draw() -> anyhow::Result<(Self, Zeroizing<String>)> {
         let mut bytes = Zeroizing::new([0_u8; 32]);
-        rand::fill(bytes.as_mut_slice()).map_err(|_| anyhow!("there is no randomness"))?;
+        rand::fill(bytes.as_mut_slice()).map_err(|_| anyhow!("the system's random number generator failed"))?;
         let secret = Zeroizing::new(hex::encode(bytes.as_slice()));
         Ok((Self(Mutex::new(Some(secret.clone()))), secret))
     }
 
-    /// Uses it up, if this is its secret.
+    /// Consumes the link if `secret` matches.
     pub fn take(&self, secret: &str) -> bool {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_it = kept.as_ref().is_some_and(|own| {

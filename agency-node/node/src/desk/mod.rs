@@ -1,8 +1,8 @@
-//! The desk of a data steward: web pages beside the running daemon.
+//! The desk: the data steward's web interface, which runs beside the daemon.
 //!
-//! It runs in one of two ways: for this machine alone, opened by a one-time link and approving with a key file; or as a
-//! service (`service/`), with the agency's sign-in and passkeys. `gate.rs` admits requests, and `pages/` has a file for each
-//! page, which calls the functions that the commands call. Must not know: when an approval holds, and what a card may say.
+//! It runs either locally, opened by a one-time link and approving with a key file, or as a service (`service/`) with
+//! the agency's sign-in and passkeys. `gate.rs` admits requests. `pages/` has one file per page, which calls the same
+//! functions as the commands. The desk must not itself decide whether an approval or a card is valid.
 
 mod gate;
 mod link;
@@ -37,16 +37,16 @@ use crate::data_dir::DataDir;
 /// The page to which the link leads.
 const ENTER: &str = "/enter/{secret}";
 
-/// Where the form goes that signs out.
+/// The target of the sign-out form.
 const LEAVE: &str = "/leave";
 
-/// Bytes of what a form sends: the largest card, as browsers write it.
+/// Maximum size of a form in bytes, which fits the largest card after URL encoding.
 const FORM_BYTES: usize = 4 * MAX_CARD_BYTES;
 
-/// What a page says.
+/// The content of a page.
 type PageContent = web::PageContent<Markup>;
 
-/// What pages are made from.
+/// The state that all pages share.
 struct Desk {
     dir: DataDir,
     /// The steward's key file.
@@ -55,14 +55,14 @@ struct Desk {
     host: String,
     sessions: Sessions<Who>,
     entrance: Entrance,
-    /// The audit record, as far as it was verified.
+    /// The verified prefix of the audit log.
     record: tokio::sync::Mutex<verified::Verified>,
 }
 
-/// Who has a session: a steward at the service, or `None` for the user of the link.
+/// The owner of a session: a steward in service mode, or `None` for the user of the link.
 type Who = Option<Arc<Steward>>;
 
-/// How people get in.
+/// The authentication method.
 enum Entrance {
     Link(Link),
     SignIn(Box<Service>),
@@ -78,7 +78,7 @@ impl Desk {
     }
 }
 
-/// The desk with its port, taken.
+/// A desk whose port is bound.
 pub struct Listening {
     listener: TcpListener,
     tls: Option<Tls>,
@@ -86,7 +86,7 @@ pub struct Listening {
 }
 
 impl Listening {
-    /// Takes a port of this machine, any free one for 0. Returns the link that opens the desk, too.
+    /// Binds a loopback port, or any free one for 0. Also returns the link that opens the desk.
     ///
     /// # Errors
     /// If another program has the port, or there is no randomness.
@@ -115,7 +115,7 @@ impl Listening {
         Ok((Self { listener, tls: None, desk: Arc::new(desk) }, entrance))
     }
 
-    /// Takes the port of the service.
+    /// Binds the port of the service.
     ///
     /// # Errors
     /// If another program has the port, or a file that the settings name cannot be used.
@@ -138,7 +138,7 @@ impl Listening {
     }
 }
 
-/// Every page.
+/// Builds the router for all pages.
 fn router(desk: Arc<Desk>) -> Router {
     let entrance = match desk.entrance {
         Entrance::Link(_) => {

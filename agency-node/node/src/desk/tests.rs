@@ -1,4 +1,4 @@
-//! The desk over a connection: who gets in, what its pages say, and that its decisions are those of the commands.
+//! HTTP tests of the desk: access control, page contents, and decisions that match those of the commands.
 
 use time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -32,7 +32,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Opens the desk of a directory. Nobody is in yet.
+    /// Starts the desk of a directory, without a session.
     async fn open(dir: &DataDir, key: Option<PathBuf>) -> Self {
         let (desk, link) = Listening::begin(dir.clone(), key, 0).await.unwrap();
         let (host, socket) = (desk.desk.host.clone(), desk.listener.local_addr().unwrap());
@@ -41,7 +41,7 @@ impl Site {
         Self { host, socket, link, cookie: String::new() }
     }
 
-    /// Opens it and goes in.
+    /// Starts the desk and opens a session.
     async fn enter(dir: &DataDir, key: Option<PathBuf>) -> Self {
         let site = Self::open(dir, key).await;
         let answer = site.send("POST", &site.host, &site.link, "").await;
@@ -90,13 +90,13 @@ pub(super) fn header<'a>(answer: &'a str, name: &str) -> &'a str {
     lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
 }
 
-/// Headings are in order, and whatever can be filled in has a label.
+/// Checks that headings are in order and that every input has a label.
 pub(super) fn check_form(page: &str, path: &str) {
     let headings = page.match_indices("<h").filter_map(|(at, _)| page[at + 2..].chars().next());
     let levels: Vec<u32> = headings.filter_map(|level| level.to_digit(10)).collect();
     assert_eq!(levels.iter().filter(|level| **level == 1).count(), 1, "{path}: {page}");
     assert!(levels.windows(2).all(|two| two[1] <= two[0] + 1), "{path}: {levels:?}");
-    // A box stands in its label.
+    // A checkbox is nested in its label.
     let boxes = page.matches("type=\"checkbox\"").count();
     assert_eq!(page.matches("<label class=\"box\"><input ").count(), boxes, "{path}: {page}");
     let needs_none = |control: &str| {
@@ -144,7 +144,7 @@ async fn the_link_opens_the_desk_once_and_nothing_is_shown_without_it() {
 async fn two_desks_stay_open_in_one_browser() {
     let (_root, dir) = enrolled();
     let (one, two) = (Site::enter(&dir, None).await, Site::enter(&dir, None).await);
-    // It keeps one cookie of a name for all ports.
+    // Browsers share cookies across ports, so each desk needs its own cookie name.
     let name = |site: &Site| site.cookie.split('=').next().map(str::to_owned);
     assert_ne!(name(&one), name(&two));
 }
@@ -172,7 +172,7 @@ async fn every_page_answers_on_a_fresh_directory() {
         assert_eq!(status(&page), 200, "{path}: {page}");
         check_form(&page, path);
     }
-    assert!(site.get("/").await.contains("the daemon does not run"));
+    assert!(site.get("/").await.contains("the daemon is not running"));
     assert!(site.get("/requests").await.contains("No job can run here"));
     assert!(header(&site.get(STYLE_PATH).await, "content-type").starts_with("text/css"));
     assert_eq!(status(&site.get("/anything").await), 404);
@@ -206,7 +206,7 @@ async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
         (of_job, "one round of statistics, then 3 rounds of training"),
         (of_job, "its key is not pinned here"),
         (of_study, "general research use"),
-        (of_study, "Every version is for tables that grow"),
+        (of_study, "Choose every version for tables that grow"),
         ("/cards", "version 1 of"),
         ("/cards/d", "a number"),
         ("/budget", "with reservations"),
@@ -254,7 +254,7 @@ async fn a_study_approved_from_the_form_holds_as_one_from_the_command_line() {
     let answer = approve(PASSPHRASE).await;
     assert!(status(&answer) == 200 && answer.contains("jane approved the study"), "{answer}");
 
-    // What was signed, but for the times.
+    // The signed statement, ignoring its timestamps.
     let signed = |context: &CommandContext| match &context.consent.decisions[&hash] {
         Decision::Approved { approval } => {
             let (issued, expires) = (String::new(), String::new());
@@ -299,7 +299,7 @@ async fn a_job_is_approved_for_the_version_that_was_shown() {
         site.form(&address, &terms).await
     };
     let answer = approve("another").await;
-    assert!(status(&answer) == 409 && answer.contains("look again"), "{answer}");
+    assert!(status(&answer) == 409 && answer.contains("review the request again"), "{answer}");
     let version = read(&dir).await.version("d").unwrap();
     assert!(site.get(&address).await.contains(&format!("name=\"version\" value=\"{version}\"")));
     let answer = approve(&version).await;
@@ -308,7 +308,7 @@ async fn a_job_is_approved_for_the_version_that_was_shown() {
     let back = [("what", "take-back"), ("reason", "I have read it again")];
     let answer = site.form(&address, &back).await;
     assert!(
-        answer.contains("the approval by jane is taken back; what runs by it stops"),
+        answer.contains("the approval by jane is revoked; its work stops"),
         "{answer}"
     );
     assert!(!site.get(&address).await.contains("Revoke the approval"));
@@ -325,7 +325,7 @@ async fn the_desk_says_who_has_approved_and_how_many_are_missing() {
     let address = format!("/requests/{job}");
     let version = read(&dir).await.version("d").unwrap();
     for (steward, says, then) in [
-        (&jane, "waits for joe", "1 of 2 people have approved it: one more has to"),
+        (&jane, "waits for joe", "1 of 2 people have approved it: one more approval is needed"),
         (&joe, "joe approved toy", "approved by joe at "),
     ] {
         let key = root.path().join(&steward.name);
@@ -364,10 +364,10 @@ async fn a_page_that_is_older_than_a_refusal_approves_nothing() {
     let answer = approve(&old).await;
     assert!(status(&answer) == 409 && answer.contains("another purpose"), "{answer}");
     assert!(read(&dir).await.consent.decisions[&job].refusal().is_some());
-    // Whoever says no ends a job: the next page has no form for an approval.
+    // A refusal ends the job, so the next page has no approval form.
     let new = site.get(&address).await;
     assert!(
-        new.contains("ended the job here for good") && !new.contains("name=\"version\""),
+        new.contains("ended the job here permanently") && !new.contains("name=\"version\""),
         "{new}"
     );
 }
@@ -434,7 +434,7 @@ async fn a_card_is_looked_at_published_and_withdrawn() {
          terms = {{ permission = \"GRU\" }}\r\n[columns.x]\r\nnumber = {{ min = 1, max = 10 }}\r\n"
     );
     for (right, wrong, words) in
-        [("title", "titel", "is `title` meant?"), ("columns.x", "columns.z", "no such column")]
+        [("title", "titel", "did you mean `title`?"), ("columns.x", "columns.z", "no such column")]
     {
         let mistaken = send("publish", &card.replace(right, wrong)).await;
         assert!(status(&mistaken) == 422 && mistaken.contains(words), "{mistaken}");
@@ -450,7 +450,7 @@ async fn a_card_is_looked_at_published_and_withdrawn() {
     assert!(send("publish", &card).await.contains("card 1 is published"));
     assert!(cards().await.contains_key("d"));
     assert!(site.get("/cards/d").await.contains("Withdraw the card"));
-    assert!(send("withdraw", "").await.contains("has no card any more"));
+    assert!(send("withdraw", "").await.contains("no longer has a card"));
     assert!(cards().await.is_empty());
     assert_eq!(status(&send("withdraw", "").await), 409);
     // The longest card fits into a form.

@@ -1,7 +1,7 @@
-//! Whether the audit record holds, for a page that is loaded again and again.
+//! Incremental verification of the audit log, for a page that is loaded repeatedly.
 //!
-//! A line that was changed can only be found by reading it. So all are hashed, a few at a time; but they are parsed and their
-//! signatures verified once, as long as that hash stays.
+//! A modified line can only be detected by reading it, so all lines are hashed in batches every time. They are parsed
+//! and their signatures verified only once, as long as that hash is unchanged.
 
 use aws_lc_rs::digest::{Context, SHA256};
 use tributary_secagg::VerifyingKey;
@@ -12,7 +12,7 @@ use crate::state::storage::Storage;
 /// Lines in memory at a time; tests have several such parts.
 const LINES: u32 = if cfg!(test) { 3 } else { 1000 };
 
-/// What was verified last.
+/// The result of the last verification.
 #[derive(Debug, Default)]
 pub struct Verified {
     checked: Checked,
@@ -23,7 +23,7 @@ pub struct Verified {
 }
 
 impl Verified {
-    /// As [`audit::check`] of all lines that the record has now.
+    /// Like [`audit::check`], for all current lines of the log.
     ///
     /// # Errors
     /// As [`audit::check`], and from the database.
@@ -38,7 +38,8 @@ impl Verified {
         Ok(self.checked.clone())
     }
 
-    /// False if the record does not begin with the lines that were verified; never where there are none.
+    /// Verifies the new lines. Returns `false` if the log no longer starts with the verified ones, which cannot happen
+    /// if there are none.
     async fn read(&mut self, storage: &Storage, key: &VerifyingKey) -> anyhow::Result<bool> {
         let (mut checked, mut hash) = (self.checked.clone(), Context::new(&SHA256));
         hash.update(&key.0);

@@ -1,8 +1,7 @@
-//! What can be measured of a node, in OpenMetrics text, for the agency itself: the listener is local
-//! and off unless it is configured.
+//! A node's metrics in OpenMetrics format, for the agency itself. The listener is local, and is off unless configured.
 //!
-//! Counts, times, and the public numbers of the budget book. It must not know records, vectors or
-//! batch sizes: nothing in here depends on a cell of a table.
+//! Metrics are counts, times and the public numbers of the budget ledger. None may depend on records, vectors or batch
+//! sizes.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -36,7 +35,7 @@ struct Dataset {
 struct Job {
     // Prometheus gives that name to the scrape itself and calls this one `exported_job`.
     job: String,
-    // The same under a name that stays.
+    // The same value under a label that Prometheus does not rename.
     job_name: String,
 }
 
@@ -48,7 +47,7 @@ pub struct Metrics {
     set: MetricSet,
     chain: PathBuf,
     seen: Mutex<Seen>,
-    /// The same for commands on this machine.
+    /// The status file for local commands.
     status_file: StatusFile,
     ready: Gauge,
     connected: Gauge,
@@ -70,15 +69,15 @@ pub struct Metrics {
     skew: Gauge,
     resident: Gauge,
     unanswered: Gauge,
-    /// Of the targets of `[[follow]]`.
+    /// Metrics of the `[[follow]]` notification targets.
     pub follow: FollowMetrics,
 }
 
-/// What the last session and frame said.
+/// The state observed at the last session and frame.
 #[derive(Debug, Default)]
 struct Seen {
     jobs: Vec<String>,
-    /// Book entries when the budget was last read.
+    /// The budget ledger's length when the budgets were last read.
     entries: u64,
     /// Why there is no session.
     offline: Option<String>,
@@ -97,7 +96,7 @@ impl Drop for OpenSession<'_> {
 }
 
 impl Metrics {
-    /// All at zero, for the node of this data directory.
+    /// Creates zeroed metrics for the node of this data directory.
     pub fn new(data_dir: &Path) -> Self {
         let mut set = MetricSet::new("tributary_node");
         Self {
@@ -107,14 +106,14 @@ impl Metrics {
             ready: set.made("ready", "Whether there is a session and a policy, as /readyz says"),
             connected: set.made("connected", "Whether the session is open"),
             sessions: set.made("sessions", "Sessions that were opened"),
-            job: set.made("job", "A job in progress that trains; none if there is no sample"),
+            job: set.made("job", "A training job in progress; no sample if there is none"),
             progress: set
-                .made("job_progress", "Share of such a job's rounds that is certified here"),
-            round: set.made("job_round", "Certified rounds of the oldest of them here"),
-            rounds: set.made("job_rounds", "Rounds of the oldest of them in all"),
+                .made("job_progress", "Fraction of a training job's rounds that are certified here"),
+            round: set.made("job_round", "Certified rounds of the oldest training job here"),
+            rounds: set.made("job_rounds", "Total rounds of the oldest training job"),
             certified: set
-                .made("rounds_certified", "Rounds whose certified state was taken over here"),
-            given_up: set.made("attempts_given_up", "Attempts given up here"),
+                .made("rounds_certified", "Rounds whose certified state this node adopted"),
+            given_up: set.made("attempts_given_up", "Attempts that this node abandoned"),
             charges: set.made("charges", "Attempts charged to a budget"),
             unanswered: set.made(
                 "requests_waiting",
@@ -122,7 +121,7 @@ impl Metrics {
             ),
             conflicts: set.made(
                 "record_conflicts",
-                "Signed checkpoints of the aggregator's record that contradict earlier ones",
+                "Signed checkpoints of the aggregator's job log that contradict earlier ones",
             ),
             work_seconds: set
                 .timed("work_duration", "Time to work on a frame: training, masking, checking"),
@@ -133,7 +132,7 @@ impl Metrics {
             not_after: set.with(
                 "certificate_not_after_timestamp",
                 Unit::Seconds,
-                "Unix time at which the node's certificate ends; 0 if it cannot be read",
+                "Unix time at which the node's certificate expires; 0 if it cannot be read",
                 Gauge::default(),
             ),
             skew: set.with(
@@ -148,13 +147,13 @@ impl Metrics {
         }
     }
 
-    /// For a node whose certificate is of the agency's own authority, and lies in this file.
+    /// Uses this certificate file, for a node with a certificate from the agency's own authority.
     #[must_use]
     pub fn with_certificate(self, chain: PathBuf) -> Self {
         Self { chain, ..self }
     }
 
-    /// A session is open, until the result is dropped.
+    /// Marks a session as open until the result is dropped.
     pub fn session(&self) -> OpenSession<'_> {
         self.connected.set(1);
         self.sessions.inc();
@@ -163,13 +162,13 @@ impl Metrics {
         OpenSession(self)
     }
 
-    /// There is no session, and why.
+    /// Records the reason why there is no session.
     pub fn no_session(&self, reason: &str) {
         self.seen().offline = Some(reason.to_owned());
         self.status_file.offline(reason);
     }
 
-    /// Why no policy can be used, if that is so.
+    /// Records the policy's problem, if any.
     pub fn policy(&self, problem: Option<&str>) {
         let mut seen = self.seen();
         if seen.no_policy.as_deref() != problem {
@@ -178,18 +177,18 @@ impl Metrics {
         }
     }
 
-    /// So many jobs and studies wait for a data steward.
+    /// Sets the number of requests that await a data steward.
     pub fn unanswered(&self, waiting: u64) {
         self.unanswered.set(i64::try_from(waiting).unwrap_or(i64::MAX));
     }
 
-    /// This machine's clock and the aggregator's, Unix seconds.
+    /// Records the skew between this machine's clock and the aggregator's, both in Unix seconds.
     pub fn clock_skew(&self, own: u64, theirs: u64) {
         let seconds = |time| i64::try_from(time).unwrap_or(i64::MAX);
         self.skew.set(seconds(own).saturating_sub(seconds(theirs)));
     }
 
-    /// A frame of the aggregator.
+    /// Records a frame from the aggregator.
     pub fn received(&self, frame: &ToNode) {
         self.status_file.heard(frame);
         let bytes = match frame {
@@ -201,12 +200,12 @@ impl Metrics {
         self.received.inc_by(bytes as u64);
     }
 
-    /// The engine has decided something.
+    /// Passes the engine's outputs to the status file.
     pub fn noted(&self, outputs: &[Output]) {
         self.status_file.noted(outputs);
     }
 
-    /// The engine has worked on a frame.
+    /// Records the duration and outputs of handling a frame.
     pub fn handled(&self, took: Duration, outputs: &[Output]) {
         self.noted(outputs);
         self.work_seconds.observe(took.as_secs_f64());
@@ -235,7 +234,7 @@ impl Metrics {
         self.sent.inc_by(bytes as u64);
     }
 
-    /// Where the engine stands.
+    /// Updates the job and budget metrics from the engine.
     pub fn show(&self, engine: &Engine) {
         self.status_file.show(engine);
         let mut seen = self.seen();
@@ -256,7 +255,7 @@ impl Metrics {
             engine.job().map_or((0, 0), |job| (job.state().completed, job.plan().rounds));
         self.round.set(round.into());
         self.rounds.set(rounds.into());
-        // Converting to epsilon takes a moment: only when the book has grown.
+        // Converting to epsilon is slow, so do it only when the ledger has grown.
         let entries = engine.book().head().length + 1;
         if entries == seen.entries {
             return;

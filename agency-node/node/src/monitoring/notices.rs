@@ -1,4 +1,5 @@
-//! Tells the targets of `[[follow]]` what the audit record says, and writes into it when the certificate is about to end.
+//! Sends notifications about audit events to the `[[follow]]` targets, and writes an audit event when the certificate
+//! is about to expire.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -14,10 +15,10 @@ use crate::state::audit::{Event, meaning};
 use crate::state::clock::Clock;
 use crate::state::storage::{Change, Storage};
 
-/// How often the certificate is looked at.
+/// Interval between certificate checks.
 const LOOK: Duration = Duration::from_secs(600);
 
-/// Goes on for as long as it lives.
+/// Handle of the notification tasks. Dropping it stops them.
 #[derive(Debug)]
 pub(crate) struct Notices {
     _follower: Follower,
@@ -25,7 +26,7 @@ pub(crate) struct Notices {
 }
 
 impl Notices {
-    /// Begins with what an earlier daemon has left.
+    /// Starts the tasks, beginning with the events that an earlier daemon left unsent.
     pub(crate) async fn start(
         dir: &DataDir,
         config: &Config,
@@ -40,12 +41,12 @@ impl Notices {
     }
 }
 
-/// Who is to be told.
+/// Returns the configured notification targets.
 pub(crate) fn targets(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<Target>> {
     Target::all(&config.follow, &meaning::KINDS, dir.path()).map_err(anyhow::Error::msg)
 }
 
-/// How notices name this node.
+/// Returns the sender name for this node's notifications.
 pub(crate) fn sender(config: &Config) -> Sender {
     Sender { program: "tributary-node", name: config.agency.clone() }
 }
@@ -57,14 +58,14 @@ async fn watch_certificate(dir: DataDir, config: Config, storage: Storage) {
         if let Some(ends) = ends.filter(|ends| noted.as_ref() != Some(ends)) {
             match note_end(&storage, &ends).await {
                 Ok(()) => noted = Some(ends),
-                Err(error) => tracing::warn!("the certificate ends at {ends}: {error:#}"),
+                Err(error) => tracing::warn!("the certificate expires at {ends}: {error:#}"),
             }
         }
         tokio::time::sleep(LOOK).await;
     }
 }
 
-/// When the certificate ends, if that is near. Whoever connects says what is wrong with one that cannot be read.
+/// Returns the certificate's expiry time if it is near. The connection code reports an unreadable certificate.
 pub(crate) fn end_if_near(dir: &DataDir, config: &Config, now: SystemTime) -> Option<String> {
     let chain = config.tls.as_ref().map_or(Path::new(CHAIN), |own| own.certificate.as_path());
     let leaf = leaf_from_pem(&std::fs::read_to_string(dir.path().join(chain)).ok()?).ok()?;
@@ -72,7 +73,7 @@ pub(crate) fn end_if_near(dir: &DataDir, config: &Config, now: SystemTime) -> Op
     follow::ends_soon(valid.not_before, valid.not_after, now).then(|| utc(valid.not_after))
 }
 
-/// Once for each certificate, also over restarts.
+/// Writes the expiry event once per certificate, even across restarts.
 async fn note_end(storage: &Storage, ends: &str) -> anyhow::Result<()> {
     let said = format!("\"ends\":\"{ends}\"");
     if storage.audit_lines_with(&[said.as_str()]).await?.is_empty() {

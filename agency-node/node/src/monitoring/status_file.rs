@@ -1,8 +1,7 @@
-//! What the running daemon says about itself, in a small file for `status` and `health`: since when it has a session
-//! or why it has none, and why nothing happens yet.
+//! The daemon's status file for `status` and `health`: its connection state, and the reason why it is idle.
 //!
-//! For people and their monitoring alone: nothing that the node decides depends on it, and whether a daemon runs at
-//! all is the lock's to say. It must not know records, vectors or keys.
+//! The file is only for operators and monitoring. No decision depends on it, and the lock alone shows whether a daemon
+//! is running. It must not depend on records, vectors or keys.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -19,10 +18,10 @@ use crate::state::audit::Event;
 /// File inside the data directory.
 pub const FILE: &str = "daemon.json";
 
-/// Why nothing happens at a node that nobody wants anything of.
+/// The idle reason of a node that has no job.
 pub const NOTHING_TO_DO: &str = "the aggregator has offered no job that runs here";
 
-/// What the file says. Fields are only added: a newer command may read it beside an older daemon.
+/// The contents of the file. Fields may only be added, because a newer command may run beside an older daemon.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DaemonStatus {
@@ -30,7 +29,7 @@ pub struct DaemonStatus {
     pub started: String,
     /// Whether there is a session with the aggregator.
     pub connected: bool,
-    /// Since when that is so, RFC 3339.
+    /// Time of the last change of `connected`, in RFC 3339 format.
     pub since: String,
     /// Why there is no session, if that is known.
     pub problem: Option<String>,
@@ -41,7 +40,7 @@ pub struct DaemonStatus {
 }
 
 impl DaemonStatus {
-    /// What the daemon of a data directory said last; `None` if it said nothing that can be read.
+    /// Reads a data directory's status file. Returns `None` if it is missing or unreadable.
     pub fn read(data_dir: &Path) -> Option<Self> {
         serde_json::from_str(&std::fs::read_to_string(data_dir.join(FILE)).ok()?).ok()
     }
@@ -54,22 +53,22 @@ pub struct StatusFile {
     state: Mutex<State>,
 }
 
-/// A job by its hash, and why it stands still.
+/// A paused job's hash with the reason.
 type Still = ([u8; 32], String);
 
 #[derive(Debug, Default)]
 struct State {
     status: DaemonStatus,
-    /// The jobs that stand still here: some that train, and questions. The newest last.
+    /// The paused training jobs and queries, newest last.
     still: Vec<Still>,
-    /// The same in the session before: why is said once.
+    /// The paused jobs of the previous session, kept because the engine gives each reason only once.
     before: Vec<Still>,
-    /// Why the aggregator lets this node sit out.
+    /// The aggregator's reason for leaving this node idle.
     idle: Option<String>,
 }
 
 impl StatusFile {
-    /// A daemon has started.
+    /// Creates the file for a daemon that has just started.
     pub fn begin(data_dir: &Path) -> Self {
         let now = timestamp();
         let status = DaemonStatus { started: now.clone(), since: now, ..DaemonStatus::default() };
@@ -78,7 +77,7 @@ impl StatusFile {
         status_file
     }
 
-    /// There is a session. One that is only made again goes on, for whoever looks.
+    /// Records an open session. An immediate reconnection is shown as the same session.
     pub fn connected(&self) {
         self.change(|state| {
             if !state.status.connected {
@@ -92,7 +91,7 @@ impl StatusFile {
         });
     }
 
-    /// There is no session, and why.
+    /// Records the reason why there is no session.
     pub fn offline(&self, reason: &str) {
         self.change(|state| {
             if state.status.connected {
@@ -103,12 +102,12 @@ impl StatusFile {
         });
     }
 
-    /// Why no policy can be used, if that is so.
+    /// Records the policy's problem, if any.
     pub fn policy(&self, problem: Option<&str>) {
         self.change(|state| state.status.policy = problem.map(str::to_owned));
     }
 
-    /// A frame of the aggregator.
+    /// Updates the idle reason from a frame of the aggregator.
     pub fn heard(&self, frame: &ToNode) {
         let idle = match frame {
             ToNode::Idle { text } => Some(text.to_string()),
@@ -118,7 +117,7 @@ impl StatusFile {
         self.change(|state| state.idle = idle);
     }
 
-    /// What the engine decided.
+    /// Updates the paused jobs from the engine's outputs.
     pub fn noted(&self, outputs: &[Output]) {
         let mut why = None;
         for output in outputs {
@@ -138,14 +137,14 @@ impl StatusFile {
         }
     }
 
-    /// Where the engine stands.
+    /// Updates the reason for waiting from the engine's state.
     pub fn show(&self, engine: &Engine) {
         self.change(|state| {
             let known = state.still.last().map(|(_, why)| why).or(state.idle.as_ref());
             let furthest = engine.training_jobs().iter().max_by_key(|job| job.state().completed);
             let (words, is_news) = match (known, furthest) {
                 _ if !state.status.connected => (None, false),
-                // The log has said it.
+                // This reason is already logged.
                 (Some(why), _) => (Some(why.clone()), false),
                 (None, None) => (Some(NOTHING_TO_DO.to_owned()), true),
                 (None, Some(job)) if job.state().completed == 0 && !engine.in_attempt() => {
@@ -172,7 +171,7 @@ impl StatusFile {
         let text = serde_json::to_vec(&state.status).unwrap_or_default();
         let save = || tributary_files::save(&self.path, &text, true);
         if save().is_err() {
-            // An old word would be believed. On a full disk its place is all the room that there is for the new one.
+            // A stale status would mislead. On a full disk, removing it also frees space for the new one.
             let _ = std::fs::remove_file(&self.path);
             let _ = save();
         }
@@ -201,7 +200,7 @@ impl State {
     }
 }
 
-/// Takes out why a job stands still.
+/// Removes and returns the reason why a job is paused.
 fn take(jobs: &mut Vec<Still>, job: [u8; 32]) -> Option<String> {
     let at = jobs.iter().position(|(known, _)| *known == job)?;
     Some(jobs.remove(at).1)
@@ -249,7 +248,7 @@ mod tests {
         status_file.noted(&[opened, reply(Some(RefusalCode::NotApproved))]);
         status_file.show(engine);
         assert_eq!(status().waits.as_deref(), Some("not-approved: waits for jane"));
-        // In the next session nobody says why once more.
+        // The detailed reason is not repeated in the next session.
         status_file.connected();
         status_file.noted(&[reply(Some(RefusalCode::NotApproved))]);
         status_file.show(engine);
@@ -258,7 +257,7 @@ mod tests {
         status_file.show(engine);
         assert!(status().waits.unwrap().contains("has offered no job"));
 
-        // A question that waits, too, is named as long as it does.
+        // A deferred query is also listed for as long as it waits.
         status_file.noted(&[reply(Some(RefusalCode::OutsideHours))]);
         let question = reply_of([8; 32], Some(RefusalCode::NotApproved));
         let ended =

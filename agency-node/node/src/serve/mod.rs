@@ -1,7 +1,7 @@
-//! The daemon: keep one session open, come back after every cut, stop in order.
+//! The daemon's main loop, which keeps one session open, reconnects after failures and shuts down gracefully.
 //!
-//! A disk that takes nothing ends what is in memory, and nothing else: the node waits for it and goes on from what is
-//! durable, as after a power cut.
+//! If the disk becomes unwritable, only the in-memory state is lost. The node waits for the disk and restarts from its
+//! durable state, as after a power cut.
 
 mod node;
 
@@ -59,7 +59,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     }
     let mut stop = stop::on_signals(Duration::from_secs(config.drain_seconds))?;
     ignore_hangups(
-        "policy, decisions and certificates are read as they are saved, node.toml at a start",
+        "policy, decisions and certificates are reloaded when saved; node.toml is read only at start-up",
     )?;
     tracing::info!(agency = %config.agency, aggregator = %config.aggregator, "node starts");
     let mut outage = disk::Outage::new(dir.path());
@@ -71,8 +71,8 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
         let again = match ended {
             Ok(Left::Stops) => break,
             Ok(Left::StepsAside) => {
-                metrics.no_session("a command has the data directory; the node goes on after it");
-                tracing::info!("the node steps aside for a command that changes its state");
+                metrics.no_session("a command has locked the data directory; the node resumes when it finishes");
+                tracing::info!("the node pauses for a command that changes its state");
                 node.close().await;
                 drop(lock);
                 let Some(again) = aside::wait(dir.path(), &mut stop).await? else {
@@ -80,7 +80,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
                     return Ok(());
                 };
                 lock = again;
-                tracing::info!("the node goes on with what the command has left");
+                tracing::info!("the node resumes with the command's changes");
                 Node::back(&origin, &mut outage, (&metrics, &mut stop)).await?
             }
             Err(error) => node.again(&origin, error, &mut outage, (&metrics, &mut stop)).await?,
@@ -92,7 +92,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
             }
             None => {
                 tracing::info!(
-                    "node stopped while it waited for its disk or its policy; what is durable is whole"
+                    "node stopped while it waited for its disk or its policy; its stored state is intact"
                 );
                 return Ok(());
             }
@@ -103,9 +103,9 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     Ok(())
 }
 
-/// Why a node has no session any more.
+/// The reason why the session loop ended.
 enum Left {
-    /// It is to stop.
+    /// The node is shutting down.
     Stops,
     /// A command waits for the data directory.
     StepsAside,
@@ -125,7 +125,7 @@ async fn keep_session(
     let proxy =
         Proxy::choose(config.proxy.as_deref(), &config.aggregator, |v| std::env::var(v).ok())?;
     if let Some(proxy) = &proxy {
-        tracing::info!(%proxy, "the way to the aggregator is a proxy");
+        tracing::info!(%proxy, "connecting to the aggregator through a proxy");
     }
     let options = ClientOptions { proxy, ..ClientOptions::default() };
     let mut gate = Gate::new(Marks::of_node(storage).await?);
@@ -138,7 +138,7 @@ async fn keep_session(
         // Read each time: they may have been renewed.
         let credentials = match dir.credentials(config) {
             Ok(credentials) => credentials,
-            // Whoever renews them may be writing the files just now.
+            // An external renewal may be writing the files right now.
             Err(error) if config.tls.is_some() => {
                 tracing::error!(retry_in = ?longest, "the agency's own certificate: {error:#}");
                 metrics.no_session(&format!("the agency's own certificate: {error:#}"));
@@ -180,12 +180,12 @@ async fn keep_session(
                 }
             }
             Err(error) if error.is_transient() => Ended::Lost(error.to_string()),
-            // No retry mends it: an operator has to act, and must see the node down.
+            // Retrying cannot fix this. Exit, so that the operator notices.
             Err(error) if is_own(&error) && config.tls.is_none() => bail!("{error}"),
-            // The other side's to mend, and it may do so at any time.
+            // The other side must fix this, and may do so at any time.
             Err(error) => Ended::Refused(error.to_string()),
         };
-        // A session that held for a while shows that the way is good.
+        // A long-lived session shows that the connection works.
         if started.elapsed() > longest {
             backoff.reset();
         }
@@ -198,7 +198,7 @@ async fn keep_session(
             }
             Ended::Moved => {
                 tracing::info!(
-                    "reconnecting: other datasets are on offer now, or other cards of them"
+                    "reconnecting: the offered datasets or their cards have changed"
                 );
                 continue;
             }
@@ -210,14 +210,14 @@ async fn keep_session(
             }
             Ended::Refused(reason) => {
                 metrics.no_session(&reason);
-                tracing::error!(%reason, retry_in = ?longest, "no session until somebody acts");
+                tracing::error!(%reason, retry_in = ?longest, "no session until an operator acts");
                 longest
             }
             Ended::Halted(why) => {
                 return Ok(stay_away(&why, dir, metrics, stop).await);
             }
         };
-        // An upload that was cut off goes on in the next session.
+        // An interrupted upload resumes in the next session.
         let is_free = engine.may_step_aside();
         tokio::select! {
             () = stop_requested(stop) => return Ok(Left::Stops),
@@ -238,10 +238,10 @@ async fn keep_session(
     }
 }
 
-/// Waits until somebody acts, or for the end.
+/// Refuses to connect until a command needs the directory or the node stops.
 async fn stay_away(why: &str, dir: &DataDir, metrics: &Metrics, stop: &mut Stopping) -> Left {
     metrics.no_session(why);
-    tracing::error!(reason = %why, "no session until somebody acts here");
+    tracing::error!(reason = %why, "no session until this node's operator acts");
     tokio::select! {
         () = stop_requested(stop) => Left::Stops,
         () = aside::wanted(dir.path()) => Left::StepsAside,

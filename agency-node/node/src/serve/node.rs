@@ -1,5 +1,4 @@
-//! What the daemon works with, made from what is durable: at its start, and again when the disk has taken nothing for a
-//! while.
+//! The daemon's in-memory state, which is rebuilt from durable state at startup and after a disk outage.
 
 use std::time::Duration;
 
@@ -22,10 +21,10 @@ use crate::state::disk::Outage;
 use crate::state::storage::{Change, Durable as _, Storage};
 use crate::stop::{Stopping, stop_requested};
 
-/// How often a policy that cannot be used is looked at.
+/// Interval for rechecking an unusable policy.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Where a node comes from.
+/// The settings from which a node is opened.
 pub(super) struct Origin<'a> {
     pub(super) dir: &'a DataDir,
     pub(super) config: &'a Config,
@@ -40,7 +39,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Reads everything.
+    /// Loads the node from its data directory.
     ///
     /// # Errors
     /// What is wrong with key, policy, configuration or state.
@@ -53,25 +52,25 @@ impl Node {
         let mut operator = OperatorState::open(&storage, policy).await?;
         let mut engine = engine(dir, config, trainer, (&storage, &operator.clock().now())).await?;
         note_start(dir, config, &storage, (&mut operator, &mut engine)).await?;
-        // A start that fails calls nobody.
+        // Start the hook last, so that a failed start sends no notification.
         let operator = operator.with_hook(&config.on_request, &storage);
         Ok(Self { engine, storage, operator })
     }
 
-    /// Leaves the state as it is on the disk.
+    /// Closes the node, leaving its durable state unchanged.
     pub(super) async fn close(self) {
-        // What it computes with, a program perhaps, ends first.
+        // Drop the engine first, which also stops any trainer program.
         let Self { engine, storage, operator } = self;
         drop((engine, operator));
         storage.close().await;
     }
 
-    /// Starts over as soon as the disk takes something, if that is why the node could not go on: nothing but what was in
-    /// memory is lost, as after a power cut. A policy that cannot be used by then is waited for as well, as it is in a
-    /// session. `None` if the node is to stop before that.
+    /// Reopens the node once the disk is writable again, if the disk caused `error`. Only in-memory state is lost, as
+    /// after a power cut. It also waits for a usable policy, as a session does. Returns `None` if the node is stopped
+    /// first.
     ///
     /// # Errors
-    /// The error itself, if neither is to blame.
+    /// Returns `error` if neither the disk nor the policy caused it.
     pub(super) async fn again(
         self,
         origin: &Origin<'_>,
@@ -79,17 +78,17 @@ impl Node {
         outage: &mut Outage,
         watched: (&Metrics, &mut Stopping),
     ) -> anyhow::Result<Option<Self>> {
-        // What people ask for can be looked at all the same, and a dataset takes room that it will need again.
+        // Keep the database open so that commands can still read it, and free the datasets' memory for the reload.
         let Self { engine, storage, operator } = self;
         drop((engine, operator));
         Self::after(origin, (Some(storage), error), outage, watched).await
     }
 
-    /// Reads everything after a command has had the directory. Disk and policy are waited for as in [`Self::again`]: nobody
-    /// has asked this node to end.
+    /// Reopens the node after a command has released the directory. It waits for the disk and policy as [`Self::again`]
+    /// does, since no shutdown was requested.
     ///
     /// # Errors
-    /// What else is wrong.
+    /// Returns any other failure to open the node.
     pub(super) async fn back(
         origin: &Origin<'_>,
         outage: &mut Outage,
@@ -110,13 +109,13 @@ impl Node {
         loop {
             let is_over = if let Some(problem) = outage.is_why(&error) {
                 let problem =
-                    format!("{problem}. The node goes on by itself as soon as it can write");
+                    format!("{problem}. The node resumes automatically as soon as it can write");
                 metrics.no_session(&problem);
                 tracing::error!("{problem} ({error:#})");
                 outage.wait(stop).await
             } else if error.is::<PolicyError>() {
                 let problem = format!(
-                    "{error}. The node goes on by itself as soon as the policy can be read"
+                    "{error}. The node resumes automatically as soon as the policy can be read"
                 );
                 metrics.no_session(&problem);
                 tracing::error!("{problem}");
@@ -131,7 +130,7 @@ impl Node {
             }
             match Self::open(origin).await {
                 Ok(node) => {
-                    tracing::info!("the problem is solved; the node goes on");
+                    tracing::info!("the problem is solved; the node resumes");
                     return Ok(Some(node));
                 }
                 Err(again) => error = again,
@@ -196,10 +195,10 @@ async fn engine(
         }
         let hash = hex::encode(stored.hash());
         if let Err(error) = engine.resume(&stored) {
-            // Going down would take the agency out of the federation and tell nobody why.
+            // Exiting would silently remove the agency from the federation.
             tracing::error!(
-                "{error}. The node runs without it and refuses jobs until then: fix the problem above and \
-                 restart the node, or end the job here for good with `agency-node job abandon --data-dir {} {hash}`",
+                "{error}. The node runs without it and refuses jobs until then: fix the problem above and restart \
+                 the node, or end the job here permanently with `agency-node job abandon --data-dir {} {hash}`",
                 quoted(dir.path())
             );
         }
@@ -207,12 +206,12 @@ async fn engine(
     }
     for job in engine.training_jobs() {
         let round = job.state().completed;
-        tracing::info!(job = %job.manifest().spec.name, round, "job goes on after a restart");
+        tracing::info!(job = %job.manifest().spec.name, round, "job resumes after a restart");
     }
     Ok(engine)
 }
 
-/// Makes durable that a job is over which ran when the process ended: what was reserved for it is free again.
+/// Persists the end of a job that was running when the process stopped, which frees its reservation.
 async fn carry_out(outputs: Vec<Output>, storage: &Storage, now: &Now) -> anyhow::Result<()> {
     for output in outputs {
         match output {
@@ -225,8 +224,8 @@ async fn carry_out(outputs: Vec<Output>, storage: &Storage, now: &Now) -> anyhow
     Ok(())
 }
 
-/// What the audit record says of every start: the policy, and files that are not what they were. The engine looks, and
-/// remembers it: the first job need not read a large file twice.
+/// Writes the audit events of a start: the policy and any changed datasets. The versions come from the engine, which
+/// caches them, so the first job need not read a large file twice.
 async fn note_start(
     dir: &DataDir,
     config: &Config,
@@ -284,8 +283,8 @@ mod tests {
         let damaged = || anyhow::Error::from(StorageError::Corrupt("book".into()));
         let ended = node.again(&origin, damaged(), &mut outage, (&metrics, &mut stop)).await;
         assert!(ended.err().unwrap().to_string().contains("restore it from a backup"));
-        // The state was closed in order, and can be opened. A full disk takes a file system of its own: the end-to-end
-        // tests have one.
+        // The database was closed cleanly and can be reopened. Testing a full disk needs a separate file system, which
+        // the end-to-end tests have.
         let node = Node::open(&origin).await.unwrap();
         node.storage.close().await;
     }

@@ -1,18 +1,19 @@
-//! A pause for a command that changes datasets or the budget book. Session, keys and the running attempt stay.
+//! Pauses the daemon for a command that changes datasets or the budget ledger. The session, keys and running attempt
+//! are kept.
 
 use super::SessionResources;
 use crate::state::aside;
 use crate::stop::Stopping;
 
-/// Lends the book, and then gives the engine what the command has left; `false` if this node has to stop before that, and
-/// must write nothing more.
+/// Hands the ledger to the command, and then applies its changes to the engine. Returns `false` if the node must stop
+/// first, in which case it must write nothing more.
 ///
 /// # Errors
-/// From the storage, or if the book does not go on from where it was.
+/// Fails on storage errors, or if the ledger no longer extends its previous head.
 pub async fn pause(resources: SessionResources<'_>, stop: &mut Stopping) -> anyhow::Result<bool> {
     let SessionResources { engine, storage, operator, gate, directory: (dir, lock), .. } =
         resources;
-    // The command writes behind the last entry that is durable.
+    // Flush first, because the command appends after the last durable entry.
     gate.write_all(storage).await?;
     if !aside::pause(dir.path(), lock, stop).await {
         return Ok(false);
@@ -22,7 +23,7 @@ pub async fn pause(resources: SessionResources<'_>, stop: &mut Stopping) -> anyh
     changed.retain(|row| !operator.datasets.contains(row));
     engine.take_changes(&storage.book().await?, dir.sources(&changed, &storage.salt().await?))?;
     for row in &changed {
-        tracing::info!(dataset = %row.name, "the dataset is new or changed, and counts from now on");
+        tracing::info!(dataset = %row.name, "the dataset is new or changed, and is used from now on");
         operator.retired_datasets.replaced(&row.name);
     }
     operator.datasets = all;

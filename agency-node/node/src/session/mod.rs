@@ -37,13 +37,13 @@ use crate::state::lock::DirLock;
 use crate::state::storage::{Storage, StorageError};
 use crate::stop::{Stop, Stopping, at_once, stop_requested};
 
-/// How often decisions of people and the hour are looked at, and what may wait is written at the latest.
+/// Interval for checking decisions and permitted hours, and for flushing deferred writes.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// After this long without a step of a job none is on its way.
+/// After this long without a job message, none is assumed to be in flight.
 const CALM: Duration = Duration::from_secs(2);
 
-/// How long the aggregator may take to hear that this node gives up.
+/// Time allowed for the last frames when a session closes.
 const FAREWELL: Duration = Duration::from_secs(2);
 
 /// How a session ended.
@@ -51,10 +51,10 @@ const FAREWELL: Duration = Duration::from_secs(2);
 pub enum Ended {
     /// The connection is gone; try again.
     Lost(String),
-    /// Somebody has to act who is not at this node: at the aggregator, or at a machine between. Trying again at once is
-    /// of no use, and harmless: it is refused until then.
+    /// The aggregator or an intermediate machine refuses the session until its operator acts. An immediate retry is
+    /// useless but harmless.
     Refused(String),
-    /// Somebody has to act at this node, and it must not try before. That is durable: see [`crate::state::halt`].
+    /// This node must not reconnect until its operator acts. The halt is durable: see [`crate::state::halt`].
     Halted(String),
     /// This node was told to stop.
     Stopped,
@@ -62,21 +62,21 @@ pub enum Ended {
     Wanted,
     /// There is a fresh certificate to connect with.
     Renewed,
-    /// The hello is out of date: other datasets are on offer, other cards of them, or room for more or fewer jobs.
+    /// The hello frame is outdated, because the datasets, their cards or the number of slots changed.
     Moved,
 }
 
-/// What outlives a session.
+/// The state that outlives a session.
 pub struct SessionResources<'a> {
-    /// Decides.
+    /// The decision engine.
     pub engine: &'a mut Engine,
-    /// Makes durable.
+    /// The state database.
     pub storage: &'a Storage,
-    /// What people decided, and the time.
+    /// The operator's and stewards' decisions, and the clock.
     pub operator: &'a mut OperatorState,
-    /// The last check before an upload; an upload may go on in the next session.
+    /// The final check before an upload, which may resume in the next session.
     pub gate: &'a mut Gate,
-    /// Tells those who watch.
+    /// The metrics and status file.
     pub metrics: &'a Metrics,
     /// The data directory, with the daemon's lock on it.
     pub directory: (&'a DataDir, &'a mut DirLock),
@@ -138,7 +138,7 @@ pub async fn run(
     }
 }
 
-/// Why the aggregator has closed a session, if it has said so and nothing could be sent to it before that was read.
+/// Reads the aggregator's reason for closing a session, if a send failed before that frame was read.
 async fn last_word(
     incoming: &mut ServerFrames,
     own_entries: u64,
@@ -173,13 +173,13 @@ async fn report_abandoned_attempt(
             _ => {}
         }
     }
-    // What is in the queue still goes out, and the other side ends the session behind it.
+    // Queued frames are still sent, after which the aggregator closes the session.
     drop(to_server);
     let end = async { while let Ok(Some(_)) = incoming.message().await {} };
     let _ = tokio::time::timeout(FAREWELL, end).await;
 }
 
-/// Frames both ways, and what people decide meanwhile.
+/// Exchanges frames and applies local decisions until the session ends.
 async fn exchange_frames(
     (incoming, to_server): (&mut ServerFrames, &mpsc::Sender<NodeFrame>),
     SessionResources { engine, storage, operator, gate, metrics, directory: (dir, lock) }: SessionResources<'_>,
@@ -202,7 +202,7 @@ async fn exchange_frames(
         if operator.retired_datasets.has_changed() && may_reconnect {
             return Ok(Ended::Moved);
         }
-        // Asked to stop, it sees a running attempt to its end and begins no other.
+        // When draining, finish the running attempt and start no other.
         if *stop.borrow() >= Stop::Drain && !engine.in_attempt() {
             return Ok(Ended::Stopped);
         }
@@ -228,7 +228,7 @@ async fn exchange_frames(
                     if !pause(all, stop).await? {
                         return Ok(Ended::Stopped);
                     }
-                    // Steps may have come meanwhile.
+                    // Job messages may have arrived during the pause.
                     last_step = Instant::now();
                 }
                 is_wanted = aside::is_wanted(dir.path()) && !aside::is_pause_wanted(dir.path());
@@ -318,25 +318,25 @@ async fn exchange_frames(
     }
 }
 
-/// Who has to act on a refusal, if anybody has to.
+/// Classifies a refusal of the session by who has to act.
 async fn refused_by(refused: &Refused, storage: &Storage) -> anyhow::Result<Ended> {
     let text = format!("{}: {}", refused.code, refused.text);
     Ok(match refused.code {
-        // They pass by themselves.
+        // These conditions are temporary.
         SessionRefusalCode::Busy | SessionRefusalCode::ShuttingDown => Ended::Lost(text),
         SessionRefusalCode::Replaced => {
             let halt = Halt::replaced(&text);
             storage.set_halt(Some(&halt)).await?;
             Ended::Halted(halt.why.unwrap_or(text))
         }
-        // A version, or an agency that is not enrolled or revoked: they stay so until the other side has acted.
+        // A version mismatch, or an unenrolled or revoked agency, persists until the central team acts.
         _ => Ended::Refused(text),
     })
 }
 
 fn ended(status: &tonic::Status) -> Ended {
     use tonic::Code;
-    // The other side chose these words, and they end in logs and terminals.
+    // This is untrusted text that ends up in logs and terminals.
     let text = Text::clipped(status.message()).to_string();
     match status.code() {
         Code::Unauthenticated | Code::PermissionDenied | Code::FailedPrecondition => {
@@ -346,10 +346,10 @@ fn ended(status: &tonic::Status) -> Ended {
     }
 }
 
-/// Seconds by which two clocks may differ before somebody should look.
+/// Maximum clock skew without a warning, in seconds.
 const SKEW: u64 = 60;
 
-/// What to do about two clocks that differ. Rounds do not depend on clocks; certificates do.
+/// Returns a warning if the clocks differ. Certificates depend on clocks, but rounds do not.
 pub(crate) fn skew(own: u64, theirs: u64) -> Option<String> {
     let (apart, how) = match own.checked_sub(theirs) {
         Some(ahead) => (ahead, "ahead of"),
@@ -357,13 +357,13 @@ pub(crate) fn skew(own: u64, theirs: u64) -> Option<String> {
     };
     (apart > SKEW).then(|| {
         format!(
-            "this machine's clock is {apart} s {how} the aggregator's: rounds go on all the same, but \
-             certificates are judged by it. Check the time service (NTP) of both"
+            "this machine's clock is {apart} s {how} the aggregator's: rounds continue, but certificates are \
+             validated against this clock. Check the time service (NTP) of both"
         )
     })
 }
 
-/// RFC 3339 in UTC.
+/// Returns the current UTC time in RFC 3339 format.
 pub fn timestamp() -> String {
     utc(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs())
 }
@@ -386,7 +386,7 @@ mod tests {
     async fn a_stop_ends_a_send_that_blocks_and_what_follows_is_still_durable() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
-        // One frame fits; nobody reads.
+        // The channel holds one frame and is never read.
         let (to_server, _unread) = mpsc::channel(1);
         let (tell, mut stop) = watch::channel(Stop::Drain);
         let accepted = Record::Accepted { entry: None, job: "j".into(), manifest: "{}".into() };
@@ -408,7 +408,7 @@ mod tests {
         let ended = tokio::time::timeout(Duration::from_secs(5), carried).await.unwrap().unwrap();
         assert_eq!(ended, Some(Ended::Stopped));
         assert_eq!(storage.open_jobs().await.unwrap().len(), 1);
-        // A stop is not forgotten by having been seen once.
+        // A stop request persists after it has been observed.
         let _tell = teller.await.unwrap();
         at_once(&mut stop).await;
     }

@@ -1,5 +1,5 @@
-//! What people decide beside the engine, and the time: approvals, the policy's file, retired and withdrawn datasets,
-//! cards, and the program that hears of requests.
+//! Keeps the engine up to date with external changes: approvals, the policy file, retired and withdrawn datasets, cards
+//! and the time. It also drives the request hook.
 
 use std::time::{Duration, Instant};
 
@@ -13,13 +13,13 @@ use crate::state::audit::Event;
 use crate::state::clock::Clock;
 use crate::state::storage::{DatasetRow, Durable, Storage, StorageError};
 
-/// After this time decisions are read again, whether the database says that it has changed or not.
+/// Maximum interval between reloads of the decisions, even if the database reports no change.
 const READ_AGAIN: Duration = Duration::from_secs(10);
 
-/// Whoever saves the policy may be in the middle of that: many programs take the old file away first.
+/// Delay before rereading an unusable policy, because many editors remove the old file while saving.
 const SAVING: Duration = Duration::from_millis(500);
 
-/// What people decided, as the engine knows it, and the time.
+/// The decisions and settings that the engine was last given, and the clock.
 #[derive(Debug)]
 pub struct OperatorState {
     clock: Clock,
@@ -75,11 +75,10 @@ impl OperatorState {
         self.no_policy.as_deref()
     }
 
-    /// Reads decisions again if anybody has changed the database since, the policy if it was saved again, and notes
-    /// the time.
+    /// Reloads the decisions if the database has changed and the policy if it was saved, and records the time.
     ///
     /// # Errors
-    /// From the database: then nobody knows what was decided, and the node must stop.
+    /// Fails on database errors. The decisions are then unknown, so the node must stop.
     pub async fn refresh(
         &mut self,
         engine: &mut Engine,
@@ -110,8 +109,8 @@ impl OperatorState {
         Ok(now)
     }
 
-    /// A policy counts from the moment that it is saved. Without one that can be used no job goes on: the one from
-    /// before may allow what somebody has just forbidden, and a node that starts without a policy does nothing either.
+    /// Applies a policy as soon as it is saved. Without a usable one all jobs pause, because the previous policy might
+    /// allow something that was just forbidden, and a node that starts without one does nothing either.
     async fn read_policy(
         &mut self,
         engine: &mut Engine,
@@ -139,8 +138,8 @@ impl OperatorState {
             }
             Some(Err(problem)) => {
                 let problem = format!(
-                    "{problem}. No job runs here until the policy can be read again; then it counts at once, and a job \
-                     in progress goes on"
+                    "{problem}. No job runs here until the policy can be read again; then it applies immediately, \
+                     and a job in progress resumes"
                 );
                 tracing::error!("{problem}");
                 engine.suspend(&problem);
@@ -150,8 +149,8 @@ impl OperatorState {
         Ok(())
     }
 
-    /// Notes which jobs and studies (their hashes, hex) wait for a data steward and which do not, and lets the operator's
-    /// program hear of those that do, once of each. Without a policy nobody knows whether a steward is to decide.
+    /// Records which requests (hex hashes) need a data steward, and runs the hook once for each that does. Without a
+    /// policy, that need is unknown.
     pub(super) async fn call(
         &mut self,
         storage: &Storage,
@@ -167,7 +166,7 @@ impl OperatorState {
             if waits && storage.mark_steward_asked(&job).await? {
                 self.hook.notify();
             }
-            // They are counted again: the database does not tell this process what it has changed itself.
+            // Force a recount, because the database does not report this process's own changes.
             if waits || storage.mark_steward_not_asked(&job).await? {
                 self.seen = None;
             }
@@ -198,7 +197,7 @@ mod tests {
         let engine = &mut federation.engines[0];
         operator.refresh(engine, &storage).await.unwrap();
         assert!(!operator.retired_datasets.has_changed());
-        // Another process does it.
+        // Another process withdraws the dataset.
         let (command, row) = (dir.storage().await.unwrap(), withdrawn("d"));
         let (dataset, by) = ("d".to_owned(), "root".to_owned());
         let event = Event::DatasetWithdrawn { dataset, reason: row.reason.clone(), by };
@@ -227,7 +226,7 @@ mod tests {
         operator.refresh(engine, &storage).await.unwrap();
         assert_eq!(operator.no_policy(), None);
 
-        // A file that is back in a moment, as when an editor saves it, is no matter.
+        // A file that disappears briefly, as when an editor saves it, is tolerated.
         std::fs::remove_file(&path).unwrap();
         let back = path.clone();
         let editor = std::thread::spawn(move || {
@@ -246,7 +245,7 @@ mod tests {
             outputs.iter().any(|output| matches!(output, Output::Send(FromNode::JobReply(_))))
         };
         assert!(stops(&engine.reconsider(&now)));
-        // The steward's word may not be needed: nobody is asked for it meanwhile.
+        // The approval may not be needed, so no steward is notified in the meantime.
         let hash = offer(&dir, |_| {}).await;
         operator.call(&storage, vec![(hash.clone(), true)]).await.unwrap();
         assert_eq!(storage.unanswered_studies().await.unwrap(), 0);

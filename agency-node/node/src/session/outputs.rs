@@ -1,7 +1,7 @@
-//! Carrying out what the engine wants, in its order: durable first, then sent.
+//! Processes the engine's outputs in order, persisting before sending.
 //!
-//! All that is to be kept before a frame leaves is one transaction, and what [may wait](Write::may_wait) goes with the next
-//! one. So a round takes two: the keys' step with the round before, and the charge.
+//! All writes that must precede a frame form one transaction, and those that [may wait](Write::may_wait) join the next.
+//! A round therefore takes two transactions: the key update together with the previous round, and the charge.
 
 use tokio::sync::mpsc;
 use tributary_wire::session::{FromNode, Secagg};
@@ -15,8 +15,8 @@ use crate::state::storage::Durable;
 use crate::state::storage::Write;
 use crate::stop::{Stopping, at_once};
 
-/// Carries outputs out in order; says how the session ended if it did meanwhile. What is to be
-/// made durable is so in any case: a charge that nobody gets to see is lost, never a charge short.
+/// Processes outputs in order, and reports whether the session ended meanwhile. Everything is persisted regardless, so
+/// a failure may waste a charge but never omits one.
 pub(crate) async fn carry_out(
     engine: &mut Engine,
     (outputs, now): (Vec<Output>, &Now),
@@ -27,7 +27,7 @@ pub(crate) async fn carry_out(
     for output in outputs {
         match output {
             Output::Send(frame) => {
-                // An aggregator that does not read may hold this frame up for long, and with it what waits.
+                // An aggregator that does not read may block this send for long, so flush the deferred writes first.
                 match to_server.capacity() {
                     0 => gate.write_all(storage).await?,
                     _ => gate.write_due(storage).await?,
@@ -45,7 +45,7 @@ pub(crate) async fn carry_out(
                     ended = send(to_server, frame, stop).await;
                 }
                 if ended.is_none() {
-                    // Every message of the upload is with the connection: the book says so, too.
+                    // All messages of the upload were passed to the connection, so mark it as sent in the ledger.
                     for noted in engine.uploaded(now, job) {
                         match noted {
                             Output::Note(problem) => tracing::warn!("{problem}"),
@@ -61,7 +61,7 @@ pub(crate) async fn carry_out(
     Ok(ended)
 }
 
-/// Takes what stays at this node.
+/// Handles an output that is not sent.
 fn keep(gate: &mut Gate, now: &Now, output: Output) {
     match output {
         Output::Persist(record) => {

@@ -1,6 +1,6 @@
 //! Remembers who asks for the jobs and studies on offer, and stores it with those that become requests.
 //!
-//! A job may become a request long after its offer, when an approval ends. Writing at every offer would cost each question
+//! A job may become a request long after its offer, when an approval ends. Writing at every offer would cost each query
 //! that needs no steward one more synced transaction.
 
 use std::collections::VecDeque;
@@ -20,7 +20,7 @@ const MAX_REMEMBERED: usize = 10 * MAX_WAITING;
 pub(super) struct Requesters(VecDeque<(String, Requester)>);
 
 impl Requesters {
-    /// Takes the requester from an offer. The end of a study keeps what was said before.
+    /// Records the requester of an offer. A frame that ends a study keeps the earlier requester.
     pub(super) fn remember(&mut self, frame: &ToNode) {
         let (hash, requester) = match frame {
             ToNode::JobOffer(offer) => (JobHash::of(&offer.manifest).to_string(), &offer.requester),

@@ -1,40 +1,39 @@
-//! The book's head in a file of its own, so that a database from yesterday is noticed.
+//! Stores the budget ledger's head in a separate file, to detect a rolled-back database.
 //!
-//! A chain shows a changed, missing or reordered entry, but a chain that was cut off at its end is
-//! whole in itself. So its head is written down outside the database too, after every entry and
-//! before anything that depends on the entry is sent: `book.head`, which only ever moves forward.
-//! A whole directory that was restored, this file with it, shows by neither: the aggregator tells of it
-//! ([`halt`](crate::state::halt)), and the operator keeps heads off the machine (`agency-node budget show`).
+//! A hash chain reveals modified, missing and reordered entries, but a truncated chain is still consistent. The head is
+//! therefore also written to `book.head`, after every entry and before anything that depends on it is sent. It only
+//! moves forward. Neither check detects a restore of the whole directory. For that case the aggregator reports the last
+//! head that it saw ([`halt`](crate::state::halt)), and the operator stores heads off the machine
+//! (`agency-node budget show`).
 //!
-//! Knows heads and one file; no database and no budget.
+//! This module is independent of the database and of budget accounting.
 
 use std::path::{Path, PathBuf};
 
 use tributary_files::Flush;
 use tributary_ledger::{Entry, Head};
 
-/// Its name in a node's data directory.
+/// The file's name in a node's data directory.
 pub const FILE: &str = "book.head";
 
-/// First line of the file.
+/// First line of the file. It is stored and read back: never reword it.
 const TITLE: &str = "tributary budget book head, version 1";
 
-/// The file.
+/// The file that holds the budget ledger's head.
 #[derive(Debug, Clone)]
 pub struct Anchor {
     path: PathBuf,
 }
 
-/// Why the file and the database do not belong together.
+/// A mismatch between the head file and the database.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AnchorError {
     /// Entries are missing at the end.
     #[error(
-        "the budget book has {found} entries, {path} says that it had {}: newer charges are \
-         missing (an older database was restored, or its end was cut off), and nothing will be \
-         released. Restore the newest {database}, or bring the book forward from its newest \
-         export with `agency-node budget recover --export FILE`; only if those entries are lost \
-         for good, give the budgets up with `agency-node budget recover --write-off`",
+        "the budget ledger has {found} entries, {path} says that it had {}: newer charges are missing (an older \
+         database was restored, or it was truncated), and nothing will be released. Restore the newest {database}, \
+         or recover the ledger from its newest export with `agency-node budget recover --export FILE`; only if those \
+         entries are permanently lost, write off the budgets with `agency-node budget recover --write-off`",
         head.length,
         path = path.display(),
         database = crate::state::schema::FILE
@@ -42,17 +41,17 @@ pub enum AnchorError {
     Behind {
         /// The file.
         path: PathBuf,
-        /// What it says.
+        /// The head in the file.
         head: Head,
         /// Entries in the database.
         found: u64,
     },
-    /// Another history.
+    /// The ledger has a different history.
     #[error(
-        "entry {} of the budget book is not the one that {path} names ({}): this is another book, \
-         or it was rewritten. Nothing will be released until the right {database} and {path} are \
-         restored together. If that file is lost and the book is known to be the newest, move the other \
-         one away and accept the book with `agency-node budget recover --accept-head LENGTH:HASH`",
+        "entry {} of the budget ledger is not the one that {path} names ({}): this is another ledger, or it was \
+         rewritten. Nothing will be released until the right {database} and {path} are restored together. If that \
+         file is lost and the ledger is known to be the newest, move the other one away and accept the ledger with \
+         `agency-node budget recover --accept-head LENGTH:HASH`",
         head.length.saturating_sub(1),
         head.hash,
         path = path.display(),
@@ -61,15 +60,15 @@ pub enum AnchorError {
     Forked {
         /// The file.
         path: PathBuf,
-        /// What it says.
+        /// The head in the file.
         head: Head,
     },
     /// The file is gone.
     #[error(
-        "{path} is missing, and without it nobody can tell whether the budget book is the newest: \
-         restore the file. If it is lost, compare `agency-node budget show` with a head or an \
-         export that was kept off this machine, and if the book is the newest, accept it with \
-         `agency-node budget recover --accept-head LENGTH:HASH`",
+        "{path} is missing, and without it the node cannot tell whether the budget ledger is the newest: restore the \
+         file. If it is lost, compare `agency-node budget show` with a head or an export that was kept off this \
+         machine, and if the ledger is the newest, accept it with `agency-node budget recover --accept-head \
+         LENGTH:HASH`",
         path = path.display()
     )]
     Missing {
@@ -78,17 +77,17 @@ pub enum AnchorError {
     },
     /// The file is not a head.
     #[error(
-        "{path} is not readable as a book's head; treat it as lost: move it away and start again",
+        "{path} is not readable as the head of a budget ledger; treat it as lost: move it away and start again",
         path = path.display()
     )]
     Malformed {
         /// The file.
         path: PathBuf,
     },
-    /// The file system.
+    /// A file system error.
     #[error(
-        "state database, the book's head: {0}; nothing was sent that is not recorded. Free disk \
-         space or fix the permissions: a node that runs goes on by itself then"
+        "state database, the budget ledger's head: {0}; nothing was sent that is not recorded. Free disk space or \
+         fix the permissions: a running node then resumes automatically"
     )]
     File(#[from] tributary_files::FileError),
 }
@@ -99,12 +98,12 @@ impl Anchor {
         Self { path: dir.join(FILE) }
     }
 
-    /// Where it lies.
+    /// Returns the file's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// What it says; `None` if there is no file.
+    /// Reads the head. Returns `None` if the file does not exist.
     ///
     /// # Errors
     /// If it cannot be read or is not a head.
@@ -117,10 +116,10 @@ impl Anchor {
         parse(&text).map(Some).ok_or_else(malformed)
     }
 
-    /// Moves it forward to a head.
+    /// Advances the stored head.
     ///
     /// # Errors
-    /// [`AnchorError::Behind`] if it is further already; from the file system.
+    /// [`AnchorError::Behind`] if the stored head is already later, or a file system error.
     pub fn advance(&self, head: &Head, flush: Flush) -> Result<(), AnchorError> {
         if let Some(newest) = self.read()?.filter(|newest| newest.length > head.length) {
             let path = self.path.clone();
@@ -129,7 +128,7 @@ impl Anchor {
         self.write(head, flush)
     }
 
-    /// Sets it to a head, wherever it was: for an operator who has decided.
+    /// Sets the head unconditionally, on an operator's decision.
     ///
     /// # Errors
     /// From the file system.
@@ -142,15 +141,14 @@ impl Anchor {
         Ok(tributary_files::write_marker(&self.path, text.as_bytes(), flush)?)
     }
 
-    /// Whether a book is the newest. `head` is what the file says, read before the book was (a
-    /// daemon may go on meanwhile). `since` is the first entry whose head was written to the file;
-    /// `None` if that never happened.
+    /// Checks that a ledger is up to date. `head` is the file's content, read before the ledger because a daemon may be
+    /// appending. `since` is the first entry whose head was written to the file, or `None` if there is none.
     ///
-    /// A book may be longer than the file says: a crash after the database and before the file. What
-    /// depends on such an entry has not been sent.
+    /// The ledger may be longer than the file says, after a crash between the two writes. Nothing that depends on such
+    /// an entry has been sent.
     ///
     /// # Errors
-    /// What is wrong, with what to do.
+    /// Describes the mismatch and its remedy.
     pub fn check(
         &self,
         head: Option<Head>,
@@ -159,7 +157,7 @@ impl Anchor {
     ) -> Result<(), AnchorError> {
         let (path, found) = (self.path.clone(), book.len() as u64);
         let Some(head) = head else {
-            // Also where a crash came between the first such entry and the file.
+            // The file may also be missing after a crash between the first such entry and its write.
             let crashed = |since: u64| found <= since.saturating_add(1);
             return match since {
                 Some(since) if !crashed(since) => Err(AnchorError::Missing { path }),
@@ -178,7 +176,7 @@ pub fn head_after(entry: &Entry) -> Head {
     Head { length: entry.sequence + 1, hash: entry.hash.clone() }
 }
 
-/// Whether a book has ever stood at this head.
+/// Returns whether a ledger has ever had this head.
 pub fn contains(book: &[Entry], head: &Head) -> bool {
     match usize::try_from(head.length).ok().and_then(|length| length.checked_sub(1)) {
         Some(at) => book.get(at).is_some_and(|entry| head_after(entry) == *head),

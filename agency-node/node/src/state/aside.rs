@@ -1,10 +1,11 @@
-//! Commands that write the budget book beside a running daemon. It has one writer at any time.
+//! Hands the budget ledger from a running daemon to a command, so that it has one writer at any time.
 //!
-//! For one that adds to the book or changes a dataset the daemon *pauses* between two frames: it lends the book, keeps its
-//! session and all that is in memory, and then reads what is new. For any other it *steps aside* between two rounds: it
-//! forgets what is in memory, lets the command have the directory, and goes on from what is durable, as after a restart.
+//! For a command that appends to the ledger or changes a dataset, the daemon *pauses* between two frames. It lends the
+//! ledger lock, keeps its session and in-memory state, and then reads the changes. For any other command it *steps
+//! aside* between two rounds. It drops its in-memory state, releases the directory, and then reloads its durable state
+//! as after a restart.
 //!
-//! The command leaves a note for the daemon. Knows that note and the locks; not what a command does.
+//! The command signals the daemon with a request file. This module handles only that file and the locks.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,28 +13,28 @@ use std::time::{Duration, Instant};
 use crate::state::lock::{DirLock, LockError, is_book_held, is_daemon};
 use crate::stop::{Stopping, at_once, stop_requested};
 
-/// The note in the data directory.
+/// The request file in the data directory.
 const NOTE: &str = "node.wanted";
 
-/// What it says if a pause is enough. A daemon of an earlier version steps aside whatever it says.
+/// The request file's content if a pause is enough. Earlier daemons step aside regardless of the content.
 const PAUSE: &str = "pause";
 
-/// How often either side looks whether the other is done.
+/// Interval at which each side checks whether the other has finished.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// The same in a pause, while others wait for this node.
+/// The polling interval during a pause, when other parties are waiting for this node.
 const GLANCE: Duration = Duration::from_millis(10);
 
 /// How long a command waits for a pause: the daemon may be training.
 const PATIENCE_FOR_PAUSE: Duration = Duration::from_secs(900);
 
-/// How long a command waits for the daemon: a round may have to end first, or a question.
+/// How long a command waits for the daemon to step aside. A round or query may have to finish first.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// After this long without anybody at the lock the note is one that a command has left behind.
+/// A request is considered stale if no process takes the lock within this time.
 const LEFT_BEHIND: Duration = Duration::from_secs(3);
 
-/// Takes the lock for a command, from a running daemon too.
+/// Locks the directory for a command, asking a running daemon to step aside.
 ///
 /// # Errors
 /// As [`DirLock::take`]: for another command at once, for the daemon if it does not step aside in time.
@@ -47,7 +48,7 @@ pub async fn take(dir: &Path, command: &str) -> Result<DirLock, LockError> {
     if !by_daemon || tributary_files::save(&note, command.as_bytes(), false).is_err() {
         return Err(held);
     }
-    eprintln!("the daemon runs: waiting until it steps aside, between two rounds");
+    eprintln!("the daemon is running: waiting until it pauses between two rounds");
     let until = Instant::now() + PATIENCE;
     let had = loop {
         match DirLock::take(dir, command) {
@@ -64,7 +65,8 @@ pub async fn take(dir: &Path, command: &str) -> Result<DirLock, LockError> {
     had
 }
 
-/// Takes the book for a command that adds to it or changes a dataset. Keep it for a moment only: a round may be waiting.
+/// Locks the ledger for a command that appends to it or changes a dataset. Hold the lock only briefly, because a round
+/// may be waiting.
 ///
 /// # Errors
 /// As [`take`].
@@ -75,7 +77,7 @@ pub async fn take_book(dir: &Path, command: &str) -> Result<DirLock, LockError> 
     }
     let (note, begun, mut is_said) = (dir.join(NOTE), Instant::now(), false);
     let had = loop {
-        // Another command may have taken the note away with its own.
+        // Another command may have removed the shared request file.
         if !note.exists()
             && let Err(error) = tributary_files::save(&note, PAUSE.as_bytes(), false)
             && !note.exists()
@@ -95,8 +97,8 @@ pub async fn take_book(dir: &Path, command: &str) -> Result<DirLock, LockError> 
     had
 }
 
-/// Whether the daemon is one that lends the book. Right after another command nobody has it, until the daemon looks again;
-/// beside a daemon of an earlier version nobody ever does.
+/// Returns whether the daemon supports lending the ledger. Right after another command, the lock is free until the
+/// daemon polls again. An earlier daemon never holds it.
 async fn can_lend(dir: &Path) -> Result<bool, LockError> {
     let begun = Instant::now();
     while !is_book_held(dir)? {
@@ -108,12 +110,12 @@ async fn can_lend(dir: &Path) -> Result<bool, LockError> {
     Ok(true)
 }
 
-/// Whether a command waits for which a pause is enough.
+/// Returns whether a command is waiting for a pause.
 pub fn is_pause_wanted(dir: &Path) -> bool {
     std::fs::read(dir.join(NOTE)).is_ok_and(|note| note == PAUSE.as_bytes())
 }
 
-/// Returns once one does.
+/// Waits until a command requests a pause.
 pub async fn pause_wanted(dir: &Path) {
     while !is_pause_wanted(dir) {
         tokio::time::sleep(LOOK).await;
@@ -126,7 +128,8 @@ fn forget_pause(dir: &Path) {
     }
 }
 
-/// Lends the book until the commands that want it are done; `false`, and it is not back, if the daemon has to stop before.
+/// Lends the ledger until the waiting commands have finished. Returns `false`, without the lock, if the daemon must
+/// stop first.
 pub async fn pause(dir: &Path, lock: &mut DirLock, stop: &mut Stopping) -> bool {
     lock.lend_book();
     let lent = Instant::now();
@@ -153,12 +156,12 @@ pub async fn pause(dir: &Path, lock: &mut DirLock, stop: &mut Stopping) -> bool 
     }
 }
 
-/// Whether a command waits for the daemon of this directory, for a pause or more.
+/// Returns whether a command is waiting for the daemon to pause or step aside.
 pub fn is_wanted(dir: &Path) -> bool {
     dir.join(NOTE).exists()
 }
 
-/// Returns once a command waits for it.
+/// Waits until a command makes such a request.
 pub async fn wanted(dir: &Path) {
     while !is_wanted(dir) {
         tokio::time::sleep(LOOK).await;
@@ -216,7 +219,7 @@ mod tests {
         };
         let ((), daemon) = tokio::join!(command, daemon);
         assert!(DirLock::take(dir, "dataset add").is_err());
-        // Another command does not step aside, and who is to stop waits for nobody.
+        // Another command does not yield the lock, and a stopping daemon does not wait for it.
         drop(daemon);
         let other = DirLock::take(dir, "dataset map").unwrap();
         assert!(take(dir, "dataset add").await.is_err() && !is_wanted(dir));
@@ -268,7 +271,7 @@ mod tests {
         let mut daemon = DirLock::take(dir, "serve").unwrap();
         daemon.lend_book();
         let lending = async {
-            // The command has looked by then.
+            // Let the command check the lock first.
             tokio::task::yield_now().await;
             assert!(daemon.take_book_back(dir).unwrap());
             wanted(dir).await;
@@ -283,7 +286,7 @@ mod tests {
     async fn a_daemon_that_cannot_lend_the_book_has_to_step_aside() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
-        // As one of an earlier version: the directory, and no lock on the book.
+        // Simulate an older daemon, which locks the directory but not the ledger.
         let mut daemon = DirLock::take(dir, "serve").unwrap();
         daemon.lend_book();
         let stepping_aside = async {

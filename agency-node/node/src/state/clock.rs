@@ -1,8 +1,8 @@
-//! The time that this node uses: the system's clock, but never before the highest time that it has
-//! seen. What has ended stays ended when the clock is set back.
+//! The node's monotonic time: the system clock, but never earlier than the latest time observed. Expired approvals
+//! therefore stay expired if the clock is set back.
 //!
-//! The highest time is kept in the database. A node that was down while an approval ended, and whose
-//! clock was set back before it came up again, cannot know; see the threat model.
+//! The latest time is stored in the database. A node cannot detect an expiry if it was down at the time and its clock
+//! was set back before it restarted; see the threat model.
 
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
@@ -12,10 +12,10 @@ use crate::engine::Now;
 /// How far time moves before it is stored again.
 const STORE_AFTER: Duration = Duration::seconds(30);
 
-/// A difference of which the operator is told.
+/// The clock difference above which the operator is warned.
 const NOTABLE: Duration = Duration::minutes(5);
 
-/// The clock.
+/// A clock that never goes backwards.
 #[derive(Debug, Clone)]
 pub struct Clock {
     highest: OffsetDateTime,
@@ -23,7 +23,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// From the highest time that was stored.
+    /// Creates a clock from the latest stored time.
     pub fn new(stored: Option<&str>) -> Self {
         let stored = stored.and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok());
         let highest = stored.unwrap_or(OffsetDateTime::UNIX_EPOCH);
@@ -35,7 +35,7 @@ impl Clock {
         self.at(OffsetDateTime::now_utc())
     }
 
-    /// The time, where the system's clock says `system`.
+    /// Returns the node's time for the system time `system`.
     pub fn at(&mut self, system: OffsetDateTime) -> Now {
         let system = system.replace_nanosecond(0).unwrap_or(system);
         self.highest = self.highest.max(system);
@@ -51,7 +51,7 @@ impl Clock {
         self.highest.format(&Rfc3339).ok()
     }
 
-    /// What is wrong with the system's clock, in words for the operator.
+    /// Returns a warning if the system clock is behind the latest observed time.
     pub fn complaint(&self) -> Option<String> {
         self.complaint_at(OffsetDateTime::now_utc())
     }
@@ -60,9 +60,9 @@ impl Clock {
         (self.highest - system > NOTABLE).then(|| {
             let format = |at: OffsetDateTime| at.format(&Rfc3339).unwrap_or_default();
             format!(
-                "the system's clock says {}, but this node has seen {}: approvals, hours and the year \
-                 are judged by the later one. Correct the clock; if it was wrong before, stop the \
-                 daemon and run `agency-node clock accept`",
+                "the system's clock says {}, but this node has seen {}: approvals, permitted hours and the yearly \
+                 limit use the later time. Correct the clock; if it was wrong before, stop the daemon and run \
+                 `agency-node clock accept`",
                 format(system),
                 format(self.highest)
             )

@@ -1,7 +1,6 @@
-//! Whether the disk is what keeps this node from writing, in words that name the folder and what to do; and waiting for
-//! it to take something again.
+//! Diagnoses whether the disk prevents this node from writing, and waits until it is writable again.
 //!
-//! Looks only after something has failed. Knows nothing of what lies in the folder.
+//! The check runs only after a failure, and is independent of the folder's contents.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -12,16 +11,16 @@ use crate::state::gate::NotCharged;
 use crate::state::storage::StorageError;
 use crate::stop::{Stopping, stop_requested};
 
-/// How often a disk that takes nothing is looked at.
+/// Interval for polling an unwritable disk.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// Longest pause after an outage that came back at once, since too little was freed.
+/// Maximum delay after an outage that recurred immediately because too little space was freed.
 const LONGEST: Duration = Duration::from_secs(300);
 
-/// What SQLite says when a disk is full: <https://www.sqlite.org/rescode.html#full>.
+/// SQLite's result code for a full disk: <https://www.sqlite.org/rescode.html#full>.
 const SQLITE_FULL: u32 = 13;
 
-/// Says what is wrong with the disk before what went wrong on it, if the disk is to blame.
+/// Adds the disk's problem, if it has one, as context to an error.
 pub fn explain(folder: &Path, error: anyhow::Error) -> anyhow::Error {
     match problem(folder) {
         Some(problem) => error.context(problem),
@@ -29,37 +28,37 @@ pub fn explain(folder: &Path, error: anyhow::Error) -> anyhow::Error {
     }
 }
 
-/// What keeps this process from writing into a folder, and what to do.
+/// Describes why this process cannot write to a folder, with the remedy.
 pub fn problem(folder: &Path) -> Option<String> {
     disk::problem(folder).map(|problem| problem.to_string())
 }
 
-/// A disk that takes nothing for a while.
+/// Tracks the periods in which the disk is unwritable.
 pub struct Outage {
     folder: PathBuf,
-    /// Pause between two looks.
+    /// The polling interval.
     look: Duration,
-    /// When the last one was over.
+    /// The end of the last outage.
     over: Option<Instant>,
-    /// The first pause of the last one.
+    /// The initial delay of the last outage.
     pause: Duration,
 }
 
 impl Outage {
-    /// None so far, in this folder.
+    /// Creates the tracker for a folder.
     pub fn new(folder: &Path) -> Self {
         Self { folder: folder.to_owned(), look: LOOK, over: None, pause: LOOK }
     }
 
-    /// What is wrong with the disk, if that is why this failed. Whatever else may be wrong is said when the disk is well.
+    /// Returns the disk's problem if it may have caused `error`. Other problems are reported once the disk works again.
     pub fn is_why(&self, error: &anyhow::Error) -> Option<String> {
-        // A defect of this software stays one.
+        // A software defect must not be retried as an outage.
         if error.is::<NotCharged>() {
             return None;
         }
         let was_full = || {
             let folder = self.folder.display();
-            is_full(error).then(|| format!("there was too little room in {folder}: free some"))
+            is_full(error).then(|| format!("there was not enough disk space in {folder}: free some"))
         };
         problem(&self.folder).or_else(was_full)
     }
@@ -112,7 +111,7 @@ mod tests {
         let look = Duration::from_millis(5);
         let mut outage = Outage { look, ..Outage::new(dir.path()) };
         assert!(outage.wait(&mut stop).await && outage.pause == look);
-        // One that comes back at once is given more time.
+        // An outage that recurs immediately gets a longer backoff.
         assert!(outage.wait(&mut stop).await && outage.pause == 2 * look);
         tell.send_replace(Stop::Drain);
         assert!(!outage.wait(&mut stop).await);

@@ -1,8 +1,7 @@
-//! Between the engine and the wire: what has yet to be written, and the last check before a masked vector leaves.
+//! The write buffer between the engine and the network, and the last check before a masked vector is sent.
 //!
-//! The engine gives out a charge before its upload, and the driver carries outputs out in order. This
-//! gate does not trust either: it lets an upload pass only if a charge of that very attempt was made
-//! durable before. Knows records and uploads, and no arithmetic of budgets.
+//! The engine emits a charge before its upload, and the driver processes outputs in order. This gate trusts neither: it
+//! passes an upload only if that attempt's charge is already durable. It does no budget accounting.
 
 use std::collections::BTreeSet;
 
@@ -15,20 +14,20 @@ use crate::state::audit::Event;
 use crate::state::halt::{Marks, ToldBook};
 use crate::state::storage::{Durable, StorageError, Write};
 
-/// What a round leaves to wait: the note of its upload, a checkpoint, its state and an audit entry. An aggregator that sends
-/// more of them fills no memory.
+/// Maximum number of deferred writes. One round defers its sent marker, a checkpoint, its state and an audit event. The
+/// limit keeps an aggregator from exhausting memory.
 const MOST_WAITING: usize = 4;
 
-/// What is durable and what is not yet. After an error of the storage it is of no use, as the engine is: both are made
-/// anew from what is durable.
+/// Tracks which writes are durable. After a storage error, both the gate and the engine must be rebuilt from durable
+/// state.
 #[derive(Debug, Default)]
 pub struct Gate {
     /// In the engine's order.
     unwritten: Vec<Unwritten>,
     /// Contexts of the attempts whose charge is durable, hex.
     charged: BTreeSet<String>,
-    /// What the aggregator has to hear of the book before an upload leaves: another copy of this node's state would not
-    /// know of the charge.
+    /// The ledger head that the aggregator must receive before an upload, because a copy of this node's state would
+    /// lack the charge.
     pub told: ToldBook,
 }
 
@@ -47,31 +46,32 @@ impl Unwritten {
     }
 }
 
-/// An upload that nobody paid for: a defect of this software.
+/// An upload without a durable charge, which is a software defect.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "a vector was about to leave whose charge is not in the budget book (context {0}); it was \
-     stopped, and so is the node. This is a defect: keep the logs and report it"
+    "a vector whose charge is not in the budget ledger was about to be sent (context {0}); it was blocked, and the \
+     node has stopped. This is a defect: keep the logs and report it"
 )]
 pub struct NotCharged(String);
 
 impl Gate {
-    /// One that also tells the aggregator where the book stands.
+    /// Creates a gate that also reports the ledger's head to the aggregator.
     pub fn new(marks: Marks) -> Self {
         Self { told: ToldBook::new(marks), ..Self::default() }
     }
 
-    /// Takes a record for the next transaction.
+    /// Queues a state change for the next transaction.
     pub fn keep(&mut self, record: Record) {
         self.unwritten.push(Unwritten::Record(record));
     }
 
-    /// Takes an entry of the audit record for the next transaction.
+    /// Queues an audit event for the next transaction.
     pub fn note(&mut self, now: &Now, event: Event) {
         self.unwritten.push(Unwritten::Audit(now.clone(), event));
     }
 
-    /// Writes everything if any of it may not wait: before a frame is sent, and before the next one is taken.
+    /// Flushes the queue if any write cannot be deferred. Call this before sending a frame and before receiving the
+    /// next.
     ///
     /// # Errors
     /// From the storage.
@@ -99,8 +99,8 @@ impl Gate {
         Ok(())
     }
 
-    /// Where the book stands, if the aggregator has yet to hear that. Writes everything first: a node stays away whose book
-    /// is shorter than one that was heard of.
+    /// Returns the ledger's head if the aggregator has not received it yet. It flushes first, because a node halts if
+    /// its ledger is shorter than the reported one.
     ///
     /// # Errors
     /// From the storage.
@@ -122,7 +122,7 @@ impl Gate {
         }
     }
 
-    /// Whether an upload may leave. The same bytes may leave again.
+    /// Checks that an upload was charged. The same bytes may be sent again.
     ///
     /// # Errors
     /// If no charge of that attempt was made durable.

@@ -1,7 +1,8 @@
-//! One writer per data directory: an advisory lock that ends with its process.
+//! The advisory lock that allows one writer per data directory and ends with its process.
 //!
-//! Two daemons on one directory would each keep a budget book in memory and charge against half of
-//! the truth. The right to write the book is a second lock, which a daemon lends to commands. Knows nothing of what lies in the directory.
+//! Two daemons on one directory would each keep a budget ledger in memory and see only half of the charges. A second
+//! lock controls writing the ledger, and a daemon lends it to commands. This module is independent of the directory's
+//! contents.
 
 use std::path::{Path, PathBuf};
 
@@ -10,13 +11,13 @@ use tributary_daemon::data_dir::lock::{self, Lock};
 /// File inside the data directory that is locked; it holds a line about the holder.
 pub const FILE: &str = "node.lock";
 
-/// File that is locked by whoever may write the budget book and the list of datasets. Empty.
+/// Empty file that is locked by the process that may write the budget ledger and the list of datasets.
 const BOOK: &str = "book.lock";
 
 /// A holder that does not say who it is.
 const UNKNOWN: &str = "another process";
 
-/// Tries to take it: whoever asks who holds the lock has it for a moment.
+/// Number of tries to take the lock. Querying the holder also takes it briefly.
 const TRIES: u32 = 11;
 
 /// The lock, held until it is dropped or the process ends.
@@ -24,11 +25,11 @@ const TRIES: u32 = 11;
 pub struct DirLock {
     /// `None` for a command beside the daemon.
     _directory: Option<Lock>,
-    /// `None` while the daemon has lent it.
+    /// The ledger lock; `None` while the daemon has lent it to a command.
     book: Option<Lock>,
 }
 
-/// Why the lock is not had.
+/// A failure to take the lock.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     /// Another process writes here.
@@ -39,7 +40,7 @@ pub enum LockError {
     Held {
         /// The data directory.
         path: PathBuf,
-        /// Who holds it, in its own words.
+        /// The holder's description of itself.
         holder: String,
     },
     /// The file system.
@@ -47,7 +48,7 @@ pub enum LockError {
     Io {
         /// The lock file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: std::io::Error,
     },
 }
@@ -76,7 +77,7 @@ impl DirLock {
         }
     }
 
-    /// Takes the book alone, if the daemon has lent it.
+    /// Takes only the ledger lock, if the daemon has lent it.
     ///
     /// # Errors
     /// From the file system.
@@ -84,12 +85,13 @@ impl DirLock {
         Ok(take_book(dir, 1)?.map(|book| Self { _directory: None, book: Some(book) }))
     }
 
-    /// Lets a command have the book. Nothing may be written to it before [`Self::take_book_back`] says so.
+    /// Releases the ledger lock for a command. Nothing may be written to the ledger until [`Self::take_book_back`]
+    /// succeeds.
     pub fn lend_book(&mut self) {
         self.book = None;
     }
 
-    /// Whether the book is back.
+    /// Tries to retake the ledger lock, and returns whether that succeeded.
     ///
     /// # Errors
     /// From the file system.
@@ -104,7 +106,7 @@ fn take_book(dir: &Path, tries: u32) -> Result<Option<Lock>, LockError> {
     Lock::take(&path, tries, &[]).map_err(|source| LockError::Io { path, source })
 }
 
-/// Whether anybody has the book. A daemon of an earlier version writes it without this lock, and cannot lend it.
+/// Returns whether any process holds the ledger lock. An earlier daemon writes without this lock and cannot lend it.
 ///
 /// # Errors
 /// From the file system.
@@ -114,7 +116,7 @@ pub fn is_book_held(dir: &Path) -> Result<bool, LockError> {
     Ok(holder.is_some())
 }
 
-/// Who writes to a data directory now, in its own words; `None` if nobody does.
+/// Returns the description of the process that holds a data directory, if any.
 ///
 /// # Errors
 /// From the file system.
@@ -127,7 +129,8 @@ pub fn held_by(dir: &Path) -> Result<Option<String>, LockError> {
     }))
 }
 
-/// Whether these words are the daemon's. What cannot be read is taken for it: it holds the lock longest.
+/// Returns whether a holder is the daemon. An unknown holder is assumed to be, because the daemon holds the lock
+/// longest.
 pub fn is_daemon(holder: &str) -> bool {
     holder.starts_with(&holder_name("serve")) || holder == UNKNOWN
 }
@@ -168,7 +171,7 @@ mod tests {
         assert!(!is_daemon(&held_by(dir.path()).unwrap().unwrap()));
         drop(command);
         assert_eq!(held_by(dir.path()).unwrap(), None);
-        // A look lasts a moment: whoever comes in the middle of it waits for its end.
+        // A probe holds the lock only briefly, so a process that arrives during it waits.
         let look = File::open(dir.path().join(FILE)).unwrap();
         look.try_lock_shared().unwrap();
         let end = std::thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! The schema of a node's database, in the steps that brought it about.
+//! The schema migrations of a node's database.
 
 /// The database file inside a node's data directory.
 pub const FILE: &str = "node.db";

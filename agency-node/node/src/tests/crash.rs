@@ -1,5 +1,5 @@
-//! The machine dies at every step of writing, loses what was not synced, and what had left it is
-//! never more than what its disk says was charged.
+//! Crashes the machine at every step of writing and drops unsynced data. It must never have sent more than its disk
+//! records as charged.
 
 use std::collections::BTreeSet;
 
@@ -61,7 +61,8 @@ impl Machine {
     }
 }
 
-/// What left is paid for, what is noted as sent has left, and the book can be started with.
+/// Asserts that everything sent is charged, everything marked as sent was sent, and the ledger passes the startup
+/// check.
 fn check(disk: &Disk) {
     assert_eq!(disk.unpaid, Vec::<String>::new());
     let book = disk.book();
@@ -121,8 +122,8 @@ fn an_attempt_takes_two_transactions_and_its_note_goes_with_the_next() {
     }
 }
 
-/// A question beside a job that trains, with the machine's death at a step of it; the steps that it has. What it has
-/// charged stays, the rest is free again, and the training has what it had.
+/// Runs a query beside a training job, crashing at the given step, and returns the number of steps. The query's charges
+/// remain, the rest of its reservation is freed, and the training job is unaffected.
 fn question(dies_at: Option<usize>) -> usize {
     let mut machine = Machine::new(None);
     machine.offer();
@@ -165,8 +166,8 @@ fn a_question_that_a_crash_ends_pays_for_what_it_has_charged_alone() {
     }
 }
 
-/// Two jobs that train take turns, with the machine's death at a step of that; the steps that it has. Both go on, and each
-/// has paid for its own.
+/// Interleaves two training jobs, crashing at the given step, and returns the number of steps. Both resume, each with
+/// its own charges.
 fn two_jobs(dies_at: Option<usize>) -> usize {
     let Machine { federation, disk } = Machine::new(None);
     let mut machine = Machine { federation: federation.taking_two(), disk };
@@ -275,7 +276,7 @@ proptest! {
                     disk.dies_at = Some(disk.steps + number);
                 }
                 10 => {
-                    // A backup is restored: it is the newest, or nothing starts with it.
+                    // A restored backup must be up to date, or the node refuses to start.
                     let disk = machine.disk.0.lock().unwrap();
                     let book = disk.book();
                     let older = &book[..number.min(book.len())];

@@ -1,5 +1,5 @@
-//! A machine that can die at any moment: a disk that loses what was not synced, and the daemon's own
-//! way of carrying outputs out on it.
+//! A simulated machine that can crash at any moment, with a disk that loses unsynced data and the daemon's real output
+//! processing.
 
 use std::sync::{Arc, Mutex};
 
@@ -16,12 +16,12 @@ use crate::state::anchor::{Anchor, AnchorError, head_after};
 use crate::state::gate::Gate;
 use crate::state::storage::{Durable, StorageError, Write};
 
-/// What survives, and when the machine dies.
+/// The durable state and the crash schedule.
 #[derive(Default)]
 pub(super) struct Disk {
     /// Written and synced, in order.
     pub(super) durable: Vec<Record>,
-    /// The book's head in its own file.
+    /// The content of the ledger's head file.
     pub(super) head: Option<Head>,
     /// Transactions that became durable.
     pub(super) transactions: usize,
@@ -33,30 +33,30 @@ pub(super) struct Disk {
     pub(super) dead: bool,
     /// Whether the process is a new one, which has lost what was not written.
     is_revived: bool,
-    /// What left the machine and is not covered by what was durable then.
+    /// Frames that were sent without a durable charge.
     pub(super) unpaid: Vec<String>,
-    /// Contexts of vectors of which anything left, with the hash if all of it did.
+    /// Contexts of the vectors that were at least partly sent, with the hash if the upload completed.
     pub(super) left: Vec<(String, Option<String>)>,
     /// Whether the next upload finds the connection gone.
     pub(super) cut: bool,
 }
 
-/// As the engine's driver sees it.
+/// The disk as the engine's driver accesses it.
 #[derive(Clone, Default)]
 pub(super) struct Shared(pub(super) Arc<Mutex<Disk>>);
 
 impl Disk {
-    /// The book as a restart finds it.
+    /// Returns the budget ledger as a restart would find it.
     pub(super) fn book(&self) -> Vec<Entry> {
         book_of(&self.durable)
     }
 
-    /// Whether a book of this length may be started with.
+    /// Runs the startup check on a ledger.
     pub(super) fn check(&self, book: &[Entry]) -> Result<(), AnchorError> {
         Anchor::in_dir("anywhere".as_ref()).check(self.head.clone(), book, Some(0))
     }
 
-    /// One step of writing; the machine dies here if it is time.
+    /// Performs one write step, or crashes if this is the scheduled step.
     fn step(&mut self) -> Result<(), StorageError> {
         if self.dies_at == Some(self.steps) {
             self.dead = true;
@@ -66,8 +66,8 @@ impl Disk {
         Ok(())
     }
 
-    /// A transaction on its way: into a cache, from there to the disk, then the head's own file. That one is lost with
-    /// the power unless something waits for it.
+    /// Simulates a transaction's steps: cache, disk and head file. The head file's update is lost in a power cut unless
+    /// it is flushed.
     fn write(&mut self, writes: &[Write<'_>]) -> Result<(), StorageError> {
         self.step()?;
         let cached = writes.iter().filter_map(|write| match write {
@@ -109,12 +109,12 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// With the daemon's driver.
+    /// Creates a machine with the daemon's driver.
     pub(super) fn new(dies_at: Option<usize>) -> Self {
         Self::with(dies_at, daemon)
     }
 
-    /// With another one.
+    /// Creates a machine with a custom driver.
     pub(super) fn with(dies_at: Option<usize>, driver: fn(Shared, Limits) -> Boxed) -> Self {
         let mut federation = Federation::new(JOB);
         let disk = Shared::default();
@@ -128,7 +128,7 @@ impl Machine {
         Self { federation, disk }
     }
 
-    /// Starts the process again if it is down; whether it was.
+    /// Restarts the process if it is down, and returns whether it was.
     pub(super) fn revive(&mut self) -> bool {
         let mut disk = self.disk.0.lock().unwrap();
         if !disk.dead {
@@ -153,7 +153,7 @@ impl Machine {
 /// A driver as the fixtures take it.
 pub(super) type Boxed = crate::fixtures::Driver;
 
-/// The daemon's own.
+/// Returns the daemon's driver.
 pub(super) fn daemon(disk: Shared, limits: Limits) -> Boxed {
     let mut gate = Gate::default();
     let (told, stop) = watch::channel(crate::stop::Stop::No);
@@ -261,7 +261,7 @@ fn copy(record: &Record) -> Record {
         Record::RequestClosed { job, outcome } => {
             Record::RequestClosed { job: job.clone(), outcome: outcome.clone() }
         }
-        // Of a question that nobody is asked about.
+        // The request of a query that needs no approval.
         Record::Requested { job, manifest, at } => {
             Record::Requested { job: job.clone(), manifest: manifest.clone(), at: at.clone() }
         }

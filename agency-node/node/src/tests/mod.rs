@@ -1,4 +1,4 @@
-//! The daemon's own way of carrying out what the engine decides, on machines that die at any moment.
+//! Tests of the daemon's output processing on machines that may crash at any moment.
 
 mod crash;
 mod disk;

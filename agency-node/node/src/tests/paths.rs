@@ -37,7 +37,7 @@ fn sources() -> Vec<(PathBuf, String)> {
     found
 }
 
-/// In which files a text stands, and how often.
+/// Returns the files that contain a text, with the number of occurrences.
 fn places(text: &str) -> Vec<(String, usize)> {
     let count = |(path, code): (PathBuf, String)| {
         let name = path.file_name().unwrap().to_str().unwrap().to_owned();
@@ -54,8 +54,8 @@ fn once(file: &str) -> Vec<(String, usize)> {
 
 #[test]
 fn records_reach_the_wire_in_one_place_and_only_after_a_charge() {
-    // The one place that turns records into a vector, and the one that lets it go.
-    // The audit's entry hands out vectors of made-up records, and nothing of the node calls it.
+    // Only one place turns records into a vector, and only one sends it. The privacy audit's entry point returns
+    // vectors of synthetic records, and the node never calls it.
     let makers = [("audit.rs".to_owned(), 1), ("round.rs".to_owned(), 1)];
     assert_eq!(places("contribution::make("), makers);
     // Simulations without secure aggregation add the numbers themselves, and nothing of the node calls that.
@@ -183,7 +183,7 @@ fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
         let time = now();
         let carried = carry_out(engine, (outputs, &time), &disk, carry);
         if let Err(error) = runtime.block_on(carried) {
-            assert!(error.to_string().contains("not in the budget book"), "{error}");
+            assert!(error.to_string().contains("not in the budget ledger"), "{error}");
             *seen.lock().unwrap() += 1;
         }
         let mut sent = Vec::new();

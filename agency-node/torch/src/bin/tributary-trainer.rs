@@ -27,7 +27,7 @@ impl Backend for Torch {
         let early = gpu.map(|gpu| sandbox::lock_files(assets.folder(), Some(&gpu))).transpose()?;
         let device = configure(compute).map_err(|e| e.to_string())?;
         self.assets = assets.clone();
-        // On the CPU libtorch reads what it wants to know of the machine in this pass, and needs no file afterwards.
+        // On the CPU, libtorch reads its system information in this pass and needs no files afterwards.
         first_pass().map_err(|e| e.to_string())?;
         let files = early.map_or_else(|| sandbox::lock_files(assets.folder(), None), Ok)?;
         let sandbox = sandbox::filter_calls(&files)?;
@@ -48,7 +48,7 @@ fn main() -> ExitCode {
     if let Some(argument) = std::env::args().nth(1) {
         return told(&argument);
     }
-    // Of all processes here this is the one to go when memory runs out.
+    // Make this process the OOM killer's first choice.
     let _ = std::fs::write("/proc/self/oom_score_adj", "500");
     match socket(io::stdin()).and_then(|stream| serve(stream, &mut Torch::default())) {
         Ok(()) => ExitCode::SUCCESS,
@@ -79,12 +79,12 @@ fn told(argument: &str) -> ExitCode {
 
 fn socket(end: impl AsFd) -> io::Result<UnixStream> {
     let stream = UnixStream::from(end.as_fd().try_clone_to_owned()?);
-    // Anything else than a socket has no name of this kind.
+    // This call fails for anything but a socket.
     stream.peer_addr()?;
     Ok(stream)
 }
 
-/// Ends this process as soon as the one that started it is gone, also in the middle of a call.
+/// Exits this process as soon as its parent exits, even during a call.
 fn watch() -> io::Result<()> {
     let mut parent = socket(io::stdout())?;
     std::thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! What a network has learned before, from the file that the job names by its hash.
+//! Loads a custom network's pretrained weights from the file that the job identifies by its hash.
 
 use tch::Tensor;
 use tributary_data::Assets;
@@ -9,7 +9,8 @@ use super::network::Interpreter;
 use crate::private::{Parameters, PrivateError};
 use crate::shared_base;
 
-/// Sets frozen tensors, and lets others begin where the file has them. The file is read once for all trainers of the process.
+/// Loads the frozen tensors and the initial values of trainable ones. The file is read once for all trainers of the
+/// process.
 ///
 /// # Errors
 /// A file that is not among the assets, or lacks a tensor.

@@ -1,6 +1,6 @@
-//! Steps that compute number by number.
+//! Elementwise steps of custom networks.
 //!
-//! Knows nothing of records but that none may be treated otherwise than the others.
+//! Every record must be computed identically, whatever its position in the batch.
 
 use tch::{TchError, Tensor};
 use tributary_job::family::graph::{Function, Map, Operator};
@@ -14,7 +14,7 @@ pub(super) fn map(x: &Tensor, step: &Map) -> Result<Tensor, PrivateError> {
     if is_exact(step.f) { Ok(f(x)?) } else { alike(x, f) }
 }
 
-/// Whether a function rounds once at most, and so gives the same bits by any instructions.
+/// Whether a function rounds at most once, so that its result is bit-identical with any instruction set.
 fn is_exact(f: Function) -> bool {
     use Function::{Abs, Clamp, Hardtanh, LeakyRelu, Neg, Not, Relu};
     matches!(f, Abs | Clamp | Hardtanh | LeakyRelu | Neg | Not | Relu)
@@ -31,7 +31,7 @@ fn function(x: &Tensor, f: Function, with: &[f64]) -> Result<Tensor, TchError> {
         Function::Silu => x.f_silu(),
         Function::Selu => x.f_selu(),
         Function::Elu => {
-            // Of what is positive the exponential might be infinite, and its gradient no number.
+            // Clamp first: the exponential of a positive value may overflow and give a NaN gradient.
             let below = x.f_clamp_max(0.0)?.f_expm1()?.f_mul_scalar(first.unwrap_or(1.0))?;
             x.f_where_self(&x.f_gt(0.0)?, &below)
         }
@@ -61,10 +61,11 @@ fn function(x: &Tensor, f: Function, with: &[f64]) -> Result<Tensor, TchError> {
     }
 }
 
-/// What a function makes of each number of `[B, ..]`, whatever the other records hold. libtorch computes as many numbers at
-/// a time as a register holds. One that is large may send all of them through other instructions, with another last bit
-/// (sine and cosine of SLEEF do so, and GELU on ARM), and the last few numbers of a tensor go through others as well. So
-/// each record's are filled up to whole registers, and none holds numbers of two.
+/// Applies an elementwise function to `[B, ..]` so that no record affects another's result.
+///
+/// libtorch processes one SIMD register at a time. One large value can send the whole register down a code path with
+/// different rounding (SLEEF's sine and cosine do, as does GELU on ARM), and a tensor's tail takes another path too.
+/// Each record is therefore padded to whole registers, so that no register spans two records.
 pub(super) fn alike(
     x: &Tensor,
     f: impl FnOnce(&Tensor) -> Result<Tensor, TchError>,
@@ -80,7 +81,7 @@ pub(super) fn alike(
     Ok(f(&filled)?.f_narrow(1, 0, count)?.f_reshape(size)?)
 }
 
-/// Two values number by number, of shapes that fit.
+/// Applies a binary operator elementwise, with broadcasting.
 pub(super) fn combine(x: &Tensor, f: Operator, y: &Tensor) -> Result<Tensor, PrivateError> {
     let truth = match f {
         Operator::Add => return Ok(x.f_add(y)?),
@@ -109,7 +110,7 @@ pub(super) fn fill(x: &Tensor, mask: &Tensor, other: &Tensor) -> Result<Tensor, 
 mod tests {
     use super::*;
 
-    /// Computes as libraries do whose result hangs on the largest number of a register.
+    /// Mimics a library whose result depends on the largest value in a register.
     fn by_register(x: &Tensor) -> Result<Tensor, TchError> {
         let registers = x.f_reshape([-1, VALUES])?;
         registers.f_add(&registers.f_amax([1], true)?)?.f_reshape(x.size())

@@ -1,20 +1,19 @@
-//! Steps that give the same numbers in another form, or take dimensions together.
+//! Shape operations and reductions of custom networks.
 //!
-//! Dimensions are counted as in the job, where the records are none: here they come first, so each is one
-//! further.
+//! A job numbers dimensions without the batch dimension. Here that comes first, so every index is one higher.
 
 use tch::{Kind, Tensor};
 use tributary_job::family::graph::{Constant, Pad, Permute, Reduce, Reduction, Slice, Softmax};
 
 use crate::private::{Parameters, PrivateError};
 
-/// The place of a job's dimension behind the records.
+/// Converts a job's dimension index to a tensor dimension.
 fn behind(dim: u32) -> i64 {
     i64::from(dim) + 1
 }
 
-/// With sizes of 1 behind the records, up to so many dimensions: PyTorch fits shapes to each other from the
-/// last size on, and records must not meet anything else.
+/// Inserts dimensions of size 1 after the batch dimension until there are `dims`. PyTorch broadcasts from the last
+/// dimension, and the batch dimension must never align with another.
 pub(super) fn aligned(value: &Tensor, dims: usize) -> Result<Tensor, PrivateError> {
     let size = value.size();
     let missing = dims.saturating_sub(size.len());
@@ -27,7 +26,7 @@ pub(super) fn aligned(value: &Tensor, dims: usize) -> Result<Tensor, PrivateErro
     Ok(value.f_reshape(size)?)
 }
 
-/// Sizes of 1 repeated up to `size`.
+/// Broadcasts `x` to `size`.
 pub(super) fn expand(x: &Tensor, size: &[i64]) -> Result<Tensor, PrivateError> {
     Ok(aligned(x, size.len())?.f_expand(size, false)?)
 }
@@ -71,7 +70,7 @@ pub(super) fn constant(
 pub(super) fn reduce(x: &Tensor, step: &Reduce) -> Result<Tensor, PrivateError> {
     let dims: Vec<i64> = step.dims.iter().map(|dim| behind(*dim)).collect();
     if dims.is_empty() {
-        // libtorch would take all together, the records as well.
+        // libtorch would reduce over all dimensions, including the batch.
         return Err(PrivateError::Network("a reduction of no dimension".into()));
     }
     Ok(match step.f {

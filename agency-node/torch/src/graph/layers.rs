@@ -1,6 +1,6 @@
 //! Steps that are whole layers: normalisations, attention, products of values and recurrences.
 //!
-//! What has tensors goes over the tape, in operations whose gradients it knows record by record.
+//! Operations with parameters go through the tape, which computes their per-record gradients.
 
 use tch::Tensor;
 use tributary_job::family::graph::{Attention, Cell, Norm, NormOver};
@@ -15,7 +15,7 @@ pub(super) struct Gates {
     pub(super) state: (ParameterId, Option<ParameterId>),
 }
 
-/// Moments, then scale and shift.
+/// Normalises `x`, then applies scale and shift.
 pub(super) fn norm(
     tape: &mut Tape<'_>,
     x: &Tensor,
@@ -26,7 +26,7 @@ pub(super) fn norm(
     if step.kind == NormOver::Group {
         let groups = step.groups.unwrap_or(1).into();
         let normed = x.f_flatten(0, 1)?.f_group_norm(groups, none, none, step.eps, false)?;
-        // Each channel has a scale: channels last, and back.
+        // The scale is per channel, so move the channels last and back again.
         let normed = normed.f_reshape(size)?.f_transpose(2, -1)?;
         return Ok(tape.scale(&normed, weight, bias)?.f_transpose(2, -1)?);
     }
@@ -39,13 +39,13 @@ pub(super) fn norm(
     Ok(tape.scale(&normed, weight, bias)?.f_reshape(size)?)
 }
 
-/// A product of matrices; whatever is in front fits or is repeated.
+/// Multiplies matrices, broadcasting the leading dimensions.
 pub(super) fn matmul(x: &Tensor, y: &Tensor) -> Result<Tensor, PrivateError> {
     let dims = x.dim().max(y.dim());
     Ok(aligned(x, dims)?.f_matmul(&aligned(y, dims)?)?)
 }
 
-/// Queries, keys, values and a mask; the result has this size.
+/// Computes scaled dot-product attention with an optional mask. The result has shape `size`.
 pub(super) fn attention(
     [q, k, v]: [&Tensor; 3],
     mask: Option<&Tensor>,
@@ -57,7 +57,7 @@ pub(super) fn attention(
     };
     let (rows, heads) =
         (front.first().copied().unwrap_or(1), front.iter().skip(1).product::<i64>());
-    // libtorch's fast functions want one dimension of heads.
+    // libtorch's fused kernels need a single head dimension.
     let heads_of = |value: &Tensor, heads: i64, front: &[i64]| -> Result<Tensor, PrivateError> {
         let last = |from_end: usize| {
             let size = value.size();
@@ -93,8 +93,8 @@ pub(super) fn attention(
     Ok(seen.f_reshape(size)?)
 }
 
-/// `[B, n, times, in]` to the states at all times: a linear map over the inputs, and one over the state at each
-/// time, whose gradients the tape adds up.
+/// Maps `[B, n, times, in]` to the hidden states of all time steps. The tape sums the recurrent weights' gradients over
+/// time.
 pub(super) fn recurrent(
     tape: &mut Tape<'_>,
     x: &Tensor,
@@ -125,8 +125,8 @@ pub(super) fn recurrent(
     Ok(Tensor::f_stack(&states, 2)?)
 }
 
-/// State and memory (Hochreiter and Schmidhuber 1997, with a gate to forget); gates in the order input, forget,
-/// cell, output.
+/// Returns the hidden and cell states (Hochreiter and Schmidhuber 1997, with a forget gate); gates in the order input,
+/// forget, cell, output.
 fn lstm(gates: &Tensor, memory: &Tensor) -> Result<(Tensor, Tensor), PrivateError> {
     let [input, forget, cell, output] = parts(gates)?;
     let kept = sigmoid(&forget)?.f_mul(memory)?;
@@ -134,8 +134,8 @@ fn lstm(gates: &Tensor, memory: &Tensor) -> Result<(Tensor, Tensor), PrivateErro
     Ok((sigmoid(&output)?.f_mul(&tanh(&memory)?)?, memory))
 }
 
-/// The state (Cho et al. 2014), with the reset behind the map as in PyTorch; gates in the order reset, update,
-/// new.
+/// The state (Cho et al. 2014), with the reset gate applied after the linear map, as in PyTorch; gates in the order
+/// reset, update, new.
 fn gru(input: &Tensor, own: &Tensor, state: &Tensor) -> Result<Tensor, PrivateError> {
     let ([reset, update, new], [own_reset, own_update, own_new]) = (parts(input)?, parts(own)?);
     let reset = sigmoid(&reset.f_add(&own_reset)?)?;

@@ -1,7 +1,7 @@
-//! [`Trainer`](tributary_training::Trainer) for networks of researchers' own: steps that a job lists, over rows
-//! of a table.
+//! [`Trainer`](tributary_training::Trainer) for researchers' custom networks, which a job lists as steps over a table's
+//! rows.
 //!
-//! A network answers for one record, and no step can reach another; so every record's gradient is its own.
+//! A network is defined for one record, and no step can access another, so per-record gradients are independent.
 
 mod base;
 mod elementwise;
@@ -31,30 +31,30 @@ use crate::{NAME, failed};
 use network::Interpreter;
 use rows::Reader;
 
-/// Trains networks of researchers' own.
+/// Trains custom networks.
 pub type GraphTrainer = UnitTrainer<Graphs>;
 
 /// A network over rows of a table.
 #[derive(Debug)]
 pub struct Graphs {
     reader: Reader,
-    /// Logits, or one probability of an event; 0 where numbers are learned.
+    /// Number of logits; 1 for a survival model; 0 if the network predicts values of the row itself.
     outputs: usize,
-    /// How many numbers are learned.
+    /// Number of row values that the network predicts, if any.
     numbers: Option<usize>,
-    /// Of a network that learns times to an event.
+    /// The time intervals of a survival network.
     intervals: Option<Intervals>,
     has_dropout: bool,
     one_by_one: bool,
 }
 
 impl GraphTrainer {
-    /// A trainer for a network over `inputs` features with `outputs` logits; with times to an event it has one
-    /// for each interval, and one for each number that is learned.
+    /// Creates a trainer for a network with `inputs` features and `outputs` logits. A survival network instead has one
+    /// output per interval, and a regression network one per target value.
     ///
     /// # Errors
-    /// Steps that do not fit together, to the data or to the job's layout, a base that is not among the assets, or a failure of
-    /// libtorch.
+    /// Steps that do not fit together, to the data or to the job's layout, a base that is not among the assets, or a
+    /// failure of libtorch.
     pub fn new(
         model: &Graph,
         inputs: usize,
@@ -69,7 +69,7 @@ impl GraphTrainer {
         let intervals = match &model.intervals[..] {
             [] => None,
             ends => Some(
-                Intervals::new(ends).ok_or_else(|| refused("intervals that do not rise".into()))?,
+                Intervals::new(ends).ok_or_else(|| refused("interval ends that do not increase".into()))?,
             ),
         };
         let mut parameters = compute::parameters();
@@ -83,7 +83,7 @@ impl GraphTrainer {
         let (found, wanted) = (network.outputs(), numbers.unwrap_or(logits));
         if found != wanted as i64 {
             return Err(refused(format!(
-                "the network gives {found} numbers, the data need {wanted}"
+                "the network has {found} outputs, but the data need {wanted}"
             )));
         }
         let family = Graphs {
@@ -97,7 +97,7 @@ impl GraphTrainer {
         let shape = Shape {
             name: format!("{model:?}"),
             microbatch: model.microbatch,
-            // The network takes care of it.
+            // The interpreter pads each record's values itself.
             positions: 0,
         };
         let core = Core::new(network, parameters, shape, &model.layout(inputs, outputs))?;
@@ -106,7 +106,7 @@ impl GraphTrainer {
 }
 
 impl Graphs {
-    /// Rows with what they tell.
+    /// Converts rows and labels to inputs with targets.
     fn told(&self, rows: Rows<'_>, labels: &[f32], salt: &Salt) -> Inputs {
         let salt = self.has_dropout.then_some(salt);
         if let Some(intervals) = &self.intervals {
@@ -117,7 +117,7 @@ impl Graphs {
             return inputs.with_real(followed, count).with_real(events, count);
         }
         if self.numbers.is_some() {
-            // Labels mean nothing. What is not finite is bad all the same.
+            // Labels are unused, but a non-finite one still invalidates its row.
             let bad = labels.iter().map(|label| !label.is_finite()).collect();
             return self.reader.read(rows, bad, salt);
         }
@@ -128,7 +128,7 @@ impl Graphs {
         self.reader.read(rows, bad, salt).with_labels(labels.collect())
     }
 
-    /// What the network says about each row, and where a row is bad nothing.
+    /// Returns the network's output for each row, or `None` for an invalid row.
     fn answers(
         &self,
         core: &Core<Interpreter>,
@@ -177,7 +177,7 @@ impl Family for Graphs {
         const ROWS: usize = 7;
         let label = |i: usize| match &self.intervals {
             None => (i % self.outputs.max(2)) as f32,
-            // Events, and records that were lost sight of.
+            // Alternate between events and censored records.
             Some(intervals) => {
                 let time = (spread(i) * intervals.last()) as f32;
                 if i.is_multiple_of(2) { time } else { -time }
@@ -210,7 +210,7 @@ impl Family for Graphs {
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
         let Some(numbers) = self.numbers else {
-            let what = "measure how far off numbers are";
+            let what = "compute regression errors";
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         };
         let inputs = self.reader.read(rows, vec![false; rows.len()], None);
@@ -238,7 +238,7 @@ impl Family for Graphs {
         batch: &Batch<'_>,
     ) -> Result<EventLosses, TrainerError> {
         let Some(intervals) = &self.intervals else {
-            let what = "measure losses of times to an event";
+            let what = "compute survival losses";
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         };
         let mut total = EventLosses::default();

@@ -1,8 +1,8 @@
-//! The interpreter: a job's steps over many records at a time, as a network that private training can clip.
+//! The interpreter, which runs a job's steps on a batch of records as a network for private training.
 //!
-//! Every value has the shape that it has in the job, with the records in front. No step can name that
-//! dimension, and what a step gives must have exactly the size that the job's shapes say, so records cannot
-//! meet. Knows no rows of tables, and nothing of clipping.
+//! Every value has its declared shape with a batch dimension in front. No step can address that dimension, and every
+//! result is checked against its declared shape, so records cannot interact. This module is independent of table
+//! formats and clipping.
 
 use std::collections::BTreeMap;
 
@@ -15,25 +15,25 @@ use crate::kept::Kept;
 use crate::private::nn::label_loss;
 use crate::private::{Init, Network, ParameterId, Parameters, PrivateError, Tape};
 
-/// A network of the researcher's own.
+/// A researcher's custom network.
 #[derive(Debug)]
 pub struct Interpreter {
     inputs: usize,
     steps: Vec<Step>,
-    /// Of every value, the record's leading 1 included.
+    /// The declared shape of every value, including its leading 1.
     shapes: Vec<Vec<i64>>,
     tensors: BTreeMap<String, ParameterId>,
-    /// What the answer has to come close to, of a network that learns numbers.
+    /// The regression target, if the network predicts values of the row itself.
     target: Option<Target>,
     once: Once,
 }
 
-/// What frozen tensors alone make of a record.
+/// The values that depend only on the record and on frozen tensors.
 #[derive(Debug)]
 struct Once {
-    /// Of every value, whether it is of that kind.
+    /// For each value, whether it is frozen in this sense.
     fixed: Vec<bool>,
-    /// The numbers of those that others are made of.
+    /// Indices of the frozen values that the remaining steps read. Only these are cached.
     kept: Vec<usize>,
     known: Kept,
 }
@@ -44,7 +44,7 @@ struct Pass<'a, 'b, 'p> {
     tape: &'b mut Tape<'p>,
     rows: i64,
     values: Vec<Tensor>,
-    /// Of each record, what is left out of it; empty where nothing is.
+    /// Each record's dropout generator; empty if dropout is off.
     dropout: Vec<Dropout>,
 }
 
@@ -52,7 +52,7 @@ impl Interpreter {
     /// Adds the network's parameters in their order.
     ///
     /// # Errors
-    /// Steps that do not fit together, names that are there already, or a failure of libtorch.
+    /// Steps that do not fit together, duplicate tensor names, or a failure of libtorch.
     pub(super) fn new(parameters: &mut Parameters, graph: &Graph) -> Result<Self, PrivateError> {
         let shapes = graph.shapes().map_err(|error| PrivateError::Network(error.to_string()))?;
         let sizes = |shape: Vec<u64>| shape.into_iter().map(|size| size as i64).collect();
@@ -81,17 +81,17 @@ impl Interpreter {
         })
     }
 
-    /// Whether anything is left out while it trains.
+    /// Whether the network has a dropout step.
     pub(super) fn has_dropout(&self) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::Dropout(_)))
     }
 
-    /// How many numbers the answer has for one record.
+    /// Number of outputs per record.
     pub(super) fn outputs(&self) -> i64 {
         self.shapes.last().map_or(0, |shape| shape.iter().product())
     }
 
-    /// The answer for some records, `[B, outputs]`; `read` holds the numbers of each input, `[B, ..]`.
+    /// Returns the outputs `[B, outputs]`. `read` holds one tensor `[B, ..]` per input.
     ///
     /// # Errors
     /// Inputs that do not fit, or a failure of libtorch.
@@ -121,11 +121,11 @@ impl Interpreter {
         let mut kept = self.kept(pass.tape.parameters(), &pass.values)?.into_iter();
         for (number, step) in (self.inputs..).zip(&self.steps) {
             let value = match self.once.fixed.get(number) {
-                // Others are made of those that are kept alone.
+                // The remaining steps read only cached values, so a placeholder suffices.
                 Some(true) if !self.once.kept.contains(&number) => Tensor::new(),
                 Some(true) => kept
                     .next()
-                    .ok_or_else(|| PrivateError::Network("a kept value is lost".into()))?,
+                    .ok_or_else(|| PrivateError::Network("a cached value is missing".into()))?,
                 _ => pass.checked(step)?,
             };
             pass.values.push(value);
@@ -134,7 +134,8 @@ impl Interpreter {
         Ok(answer.f_flatten(1, -1)?)
     }
 
-    /// What frozen tensors alone make of some records, in the order of [`Once::kept`]: each is computed by itself, and once.
+    /// Returns the frozen values of a batch in the order of [`Once::kept`]. Each record is computed separately and
+    /// cached.
     fn kept(
         &self,
         parameters: &Parameters,
@@ -146,7 +147,7 @@ impl Interpreter {
         }
         let mut all: Vec<Vec<Tensor>> = self.once.kept.iter().map(|_| Vec::new()).collect();
         for row in 0..rows {
-            // A tensor of its own: kernels may round by where in memory a part of a larger one begins.
+            // Copy the row, because kernels may round differently depending on a view's memory alignment.
             let place = Tensor::f_from_slice(&[row])?.f_to(parameters.device())?;
             let own = inputs.iter().map(|input| input.f_index_select(0, &place));
             let own = own.collect::<Result<Vec<_>, _>>()?;
@@ -161,7 +162,7 @@ impl Interpreter {
         all.iter().map(|rows| Ok(Tensor::f_cat(rows, 0)?)).collect()
     }
 
-    /// The same of one record, whose inputs these are.
+    /// Computes the frozen values of one record from its inputs.
     fn only_fixed(
         &self,
         parameters: &Parameters,
@@ -179,7 +180,7 @@ impl Interpreter {
         self.once.kept.iter().map(|value| pass.value(*value as Value)).collect()
     }
 
-    /// Where a tensor is.
+    /// Looks up a parameter tensor by name.
     ///
     /// # Errors
     /// A name that no tensor has.
@@ -188,13 +189,13 @@ impl Interpreter {
         found.ok_or_else(|| PrivateError::Network(format!("there is no tensor {name:?}")))
     }
 
-    /// The numbers of each input, and what comes behind them.
+    /// Splits `inputs` into the network's inputs and the remaining tensors.
     pub(super) fn split<'a>(&self, inputs: &'a [Tensor]) -> (&'a [Tensor], &'a [Tensor]) {
         inputs.split_at(self.inputs.min(inputs.len()))
     }
 
-    /// What each number of the answer is off by, `[B, numbers]`, of a network that learns numbers: those that are `read`,
-    /// or `told` besides.
+    /// Returns a regression network's residuals `[B, numbers]`. The targets are either the inputs `read` or the extra
+    /// values `told`.
     ///
     /// # Errors
     /// As [`Self::answer`].
@@ -205,7 +206,7 @@ impl Interpreter {
         dropout: Vec<Dropout>,
     ) -> Result<Tensor, PrivateError> {
         let Some(target) = self.target else {
-            return Err(PrivateError::Network("no numbers are learned here".into()));
+            return Err(PrivateError::Network("the network has no regression target".into()));
         };
         let answer = self.answer(tape, read, dropout)?;
         let wanted = numbers::wanted(target, read, told)?.f_to_kind(answer.kind())?;
@@ -218,10 +219,9 @@ impl Network for Interpreter {
         (!self.once.kept.is_empty()).then_some(&self.once.known)
     }
 
-    /// Inputs are the numbers of each input `[B, ..]`. Where something is left out the words that it follows
-    /// from come next, `[B, 4]`. Last are labels `[B]` (i64, -100 where a row counts nothing); or, of times to an
-    /// event, what was followed and where events fell, `[B, intervals]` each; or numbers that are learned and not read,
-    /// `[B, numbers]`.
+    /// `inputs` holds one tensor `[B, ..]` per network input, then dropout seeds `[B, 4]` if needed, then the targets.
+    /// These are labels `[B]` (i64, -100 for ignored rows), exposures and event indicators (`[B, intervals]` each), or
+    /// regression targets `[B, numbers]`.
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
         let (read, rest) = self.split(inputs);
         let (seeds, told) = rest.split_at(usize::from(self.has_dropout()).min(rest.len()));
@@ -239,7 +239,7 @@ impl Network for Interpreter {
         match told {
             [labels] => label_loss(&answer, labels),
             [followed, events] => times::losses(&answer, followed, events),
-            _ => Err(PrivateError::Examples("rows without what they tell".into())),
+            _ => Err(PrivateError::Examples("rows without targets".into())),
         }
     }
 }
@@ -257,7 +257,7 @@ impl Pass<'_, '_, '_> {
         found.ok_or_else(|| PrivateError::Network(format!("there is no value {value}")))
     }
 
-    /// What a step gives, which has exactly the size that the job says.
+    /// Runs a step and checks its result against the declared shape.
     fn checked(&mut self, step: &Step) -> Result<Tensor, PrivateError> {
         let (value, size) = (self.step(step)?, self.size()?);
         if value.size() != size {
@@ -276,7 +276,7 @@ impl Pass<'_, '_, '_> {
         name.as_deref().map(|name| self.tensor(name)).transpose()
     }
 
-    /// Values with as many dimensions as the one that has most, so that they fit as PyTorch fits them.
+    /// Returns the values with a common rank, ready for broadcasting.
     fn fitted<const N: usize>(&self, values: [Value; N]) -> Result<[Tensor; N], PrivateError> {
         let mut found = Vec::with_capacity(N);
         for value in values {
@@ -288,7 +288,7 @@ impl Pass<'_, '_, '_> {
         <[Tensor; N]>::try_from(found).map_err(|_| PrivateError::Network("values are lost".into()))
     }
 
-    /// A number that stands beside a value.
+    /// Returns a scalar operand as a tensor.
     fn number(&self, number: f64) -> Result<Tensor, PrivateError> {
         let parameters = self.tape.parameters();
         Ok(Tensor::f_scalar_tensor(number, (parameters.kind(), parameters.device()))?)
@@ -380,7 +380,7 @@ impl Pass<'_, '_, '_> {
         layers::recurrent(self.tape, &x, step.kind, step.backwards, &gates)
     }
 
-    /// A record's numbers without those that are left out of it at this step.
+    /// Applies each record's dropout mask for the current step.
     fn dropped(&self, x: &Tensor, share: f64) -> Result<Tensor, PrivateError> {
         if self.dropout.is_empty() {
             return Ok(x.shallow_clone());

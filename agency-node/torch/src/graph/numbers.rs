@@ -1,13 +1,11 @@
-//! Regressions and autoencoders: the numbers that an answer is compared with, and the loss.
-//!
-//! Knows neither steps nor rows.
+//! Targets and loss of custom regression networks and autoencoders.
 
 use tch::{Kind, Tensor};
 use tributary_job::family::graph::Target;
 
 use crate::private::PrivateError;
 
-/// The target of each row, `[B, numbers]`: everything that the network has `read`, or what it is `told` besides.
+/// Returns each row's targets `[B, numbers]`: the inputs `read` for an autoencoder, or else the extra values `told`.
 pub(super) fn wanted(
     target: Target,
     read: &[Tensor],
@@ -19,7 +17,7 @@ pub(super) fn wanted(
             Ok(Tensor::f_cat(&rows.collect::<Result<Vec<_>, _>>()?, 1)?)
         }
         (Target::Features, [numbers]) => Ok(numbers.shallow_clone()),
-        _ => Err(PrivateError::Examples("rows without the numbers that they tell".into())),
+        _ => Err(PrivateError::Examples("rows without regression targets".into())),
     }
 }
 

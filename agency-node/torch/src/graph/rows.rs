@@ -1,8 +1,7 @@
-//! Rows of a table as a network of the researcher's own reads them.
+//! Converts a table's rows to the inputs of a custom network.
 //!
-//! A row is *bad* that holds what nothing can be computed with: a value that is not finite, or the number of a
-//! row that its table does not have. It is read as zeros, so that libtorch never sees it, and its unit
-//! contributes exact zeros. Knows no network.
+//! A row is *bad* if it has a non-finite value or an embedding index that is out of range. It is replaced by zeros, so
+//! that libtorch never receives it, and its unit contributes exact zeros.
 
 use tributary_data::PADDING;
 use tributary_data::dropout::Dropout;
@@ -12,30 +11,30 @@ use tributary_training::Rows;
 
 use crate::inputs::{Inputs, spread};
 
-/// How rows are read.
+/// The layout of a row.
 #[derive(Debug)]
 pub(super) struct Reader {
-    /// Numbers that each input takes.
+    /// Number of values in each input.
     widths: Vec<usize>,
-    /// Numbers behind them, which are learned and not read.
+    /// Number of trailing values that are targets and not inputs.
     learned: usize,
-    /// What each value of a row is.
+    /// The type of each value of a row.
     values: Vec<Numbers>,
 }
 
-/// What a value of a row is.
+/// The type of a value in a row.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Numbers {
-    /// A number to compute with.
+    /// A real number.
     Real,
-    /// A token; tables have so many rows.
+    /// A token index below the given vocabulary size.
     Token(u32),
-    /// A row of a table with so many, of which 1 is the last.
+    /// An index into an embedding table of the given size, scaled to `[0, 1]`.
     Row(u32),
 }
 
 impl Reader {
-    /// Of rows with so many values.
+    /// Creates a reader for rows of `width` values.
     pub(super) fn new(graph: &Graph, width: usize) -> Self {
         let tokens = smallest_table(graph);
         let numbers = |input: &GraphInput| input.shape.iter().map(|size| *size as usize).product();
@@ -57,7 +56,7 @@ impl Reader {
         Self { values, widths, learned }
     }
 
-    /// Values of a row that are learned and not read.
+    /// Number of target values per row.
     pub(super) fn learned(&self) -> usize {
         self.learned
     }
@@ -67,8 +66,8 @@ impl Reader {
         self.values.len()
     }
 
-    /// The numbers of each input, and which rows are bad beside those that already are. With a salt, also what
-    /// is left out of each row follows from. Last what is learned and not read.
+    /// Returns one column per input, then dropout seeds if `salt` is given, then any target values. Invalid rows are
+    /// flagged in addition to those in `bad`.
     pub(super) fn read(&self, rows: Rows<'_>, mut bad: Vec<bool>, salt: Option<&Salt>) -> Inputs {
         let mut columns: Vec<Vec<f32>> =
             self.widths.iter().map(|width| Vec::with_capacity(rows.len() * width)).collect();
@@ -102,7 +101,7 @@ impl Reader {
         }
     }
 
-    /// A few rows that are unlike each other, for a trial of this machine.
+    /// Returns distinct rows for the independence probe.
     pub(super) fn probe(&self, rows: usize) -> Vec<f32> {
         let values = self.values.iter().cycle().take(rows * self.width());
         values.enumerate().map(|(i, numbers)| numbers.made_up(spread(i))).collect()
@@ -110,16 +109,16 @@ impl Reader {
 }
 
 impl Numbers {
-    /// What a network reads for a value.
+    /// Converts a stored value to a network input, or returns `None` if it is invalid.
     fn read(self, value: f32) -> Option<f32> {
         let (number, rows) = match self {
             Self::Real => return value.is_finite().then_some(value),
-            // As PyTorch's `pad_sequence` fills up.
+            // Pad with 0, as PyTorch's `pad_sequence` does.
             Self::Token(rows) => (if value == PADDING { 0.0 } else { value }, rows),
             Self::Row(rows) => {
                 let exact = f64::from(value) * f64::from(rows.saturating_sub(1));
                 let number = exact.round();
-                // What was rounded when the feature was brought between 0 and 1.
+                // Tolerate the rounding error from scaling the feature to `[0, 1]`.
                 (if (exact - number).abs() < 0.25 { number as f32 } else { f32::NAN }, rows)
             }
         };
@@ -127,7 +126,7 @@ impl Numbers {
         is_row.then_some(number)
     }
 
-    /// A value as a table has it, for a number from 0 to 1.
+    /// Maps a number in `[0, 1)` to a valid stored value.
     fn made_up(self, share: f64) -> f32 {
         let row = |rows: u32| (share * f64::from(rows)).floor();
         match self {
@@ -138,7 +137,7 @@ impl Numbers {
     }
 }
 
-/// Rows of the smallest table that anything is looked up in. With texts these are all for tokens.
+/// Returns the size of the smallest embedding table. For text, all tables are indexed by tokens.
 fn smallest_table(graph: &Graph) -> u32 {
     let tables = graph.steps.iter().filter_map(|step| match step {
         Step::Embedding(step) => Some(&step.weight),

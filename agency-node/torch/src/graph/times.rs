@@ -1,4 +1,4 @@
-//! Times to an event: what a network that tells the logarithm of the hazard in each interval loses on a record.
+//! The survival loss of a network that outputs one log hazard per interval.
 //!
 //! The likelihood is that of [`tributary_training::survival::cox`], record by record.
 
@@ -8,8 +8,8 @@ use tributary_training::survival::follow_up::Intervals;
 use super::elementwise::alike;
 use crate::private::PrivateError;
 
-/// For each label the share of every interval for which its record was followed, and 1 where its event fell,
-/// both `[rows, intervals]`.
+/// Returns each record's observed fraction of every interval, and its one-hot event indicator, both
+/// `[rows, intervals]`.
 pub(super) fn follow_ups(labels: &[f32], intervals: &Intervals) -> [Vec<f32>; 2] {
     let count = intervals.count();
     let all = labels.len() * count;
@@ -33,7 +33,7 @@ pub(super) fn losses(
     followed: &Tensor,
     events: &Tensor,
 ) -> Result<Tensor, PrivateError> {
-    // What was not seen counts nothing, not even where it is infinite.
+    // Mask unobserved intervals, so that even an infinite hazard there has no effect.
     let seen = |by: &Tensor| hazards.f_where_scalarother(&by.f_gt(0.0)?, 0.0);
     let expected = alike(&seen(followed)?, Tensor::f_exp)?.f_mul(followed)?;
     let loss = expected.f_sub(&seen(events)?.f_mul(events)?)?;

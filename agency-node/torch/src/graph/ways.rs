@@ -1,16 +1,16 @@
-//! Which way a network's gradients are made. It follows from the job alone: never from a clock, a machine or a
-//! record.
+//! Chooses how a network's per-record gradients are computed. The choice depends only on the job, never on timing,
+//! hardware or data.
 //!
-//! One backward pass brings the gradients of all records of a microbatch, apart from each other. Or each record
-//! has an ordinary pass of its own, as a person's records have.
+//! Either one backward pass yields the separate gradients of a whole microbatch, or each record gets an ordinary pass
+//! of its own, as a person's records do.
 
 use std::collections::BTreeMap;
 
 use tributary_job::family::graph::{Graph, Step};
 
-/// From so many parameters on for each row of a microbatch, records pass one by one: a large network gains less
-/// from computing rows together than it loses by taking their gradients apart. With 32 rows the common pass took a
-/// third of the time with 158,000 parameters, and nearly twice as long with 11 million.
+/// Parameters per microbatch row from which each record gets its own pass. A large network gains less from batching
+/// than it loses by separating the gradients. With 32 rows, the shared pass took a third of the time at 158,000
+/// parameters, and nearly twice as long at 11 million.
 const PARAMETERS_A_ROW: u64 = 1 << 16;
 
 /// Whether each record has a pass of its own.
@@ -20,8 +20,8 @@ pub(super) fn one_by_one(graph: &Graph) -> bool {
     parameters >= PARAMETERS_A_ROW * u64::from(graph.microbatch) || has_mixed_uses(graph)
 }
 
-/// Whether a tensor is used as a map or a table in one place, and number by number in another: such gradients
-/// are kept in forms that do not add up before the norm.
+/// Whether a tensor is used both as a weight matrix or embedding table and elementwise. The two gradient
+/// representations cannot be added before the norm is taken.
 fn has_mixed_uses(graph: &Graph) -> bool {
     let mut known = BTreeMap::new();
     graph.steps.iter().any(|step| {
@@ -33,7 +33,7 @@ fn has_mixed_uses(graph: &Graph) -> bool {
     })
 }
 
-/// The tensors that a step multiplies with, or looks something up in.
+/// Returns the tensors that a step uses as weight matrices or lookup tables.
 fn maps(step: &Step) -> Vec<&str> {
     match step {
         Step::Linear(step) => vec![step.weight.as_str()],

@@ -1,13 +1,13 @@
-//! Steps over the last one, two or three dimensions of images: convolutions, pooling, other resolutions.
+//! Spatial steps over the last one, two or three dimensions: convolution, pooling and resizing.
 //!
-//! libtorch takes images in one list, so those of all records stand behind each other for the time of a step.
+//! libtorch expects one batch dimension, so the images of all records are concatenated during a step.
 
 use tch::Tensor;
 use tributary_job::family::graph::{Conv, Interpolation, Pool, Pooling, Resize};
 
 use crate::private::{Convolution, PrivateError};
 
-/// How a convolution over so many dimensions moves.
+/// Returns the stride, padding and dilation of a convolution over `dims` dimensions.
 pub(super) fn convolution(step: &Conv, dims: usize) -> Convolution {
     Convolution {
         stride: filled(&step.stride, dims, 1),
@@ -18,7 +18,7 @@ pub(super) fn convolution(step: &Conv, dims: usize) -> Convolution {
     }
 }
 
-/// `[B, n, channels, ..]`; the result has this size.
+/// Pools `[B, n, channels, ..]`. The result has shape `size`.
 pub(super) fn pool(x: &Tensor, step: &Pool, size: &[i64]) -> Result<Tensor, PrivateError> {
     let images = images(x)?;
     let dims = images.dim().saturating_sub(2);
@@ -47,7 +47,7 @@ pub(super) fn pool(x: &Tensor, step: &Pool, size: &[i64]) -> Result<Tensor, Priv
     Ok(pooled?.f_reshape(size)?)
 }
 
-/// `[B, n, channels, ..]`; the result has this size.
+/// Resizes `[B, n, channels, ..]`. The result has shape `size`.
 pub(super) fn resize(x: &Tensor, step: &Resize, size: &[i64]) -> Result<Tensor, PrivateError> {
     let images = images(x)?;
     let dims = images.dim().saturating_sub(2);
@@ -62,14 +62,14 @@ pub(super) fn resize(x: &Tensor, step: &Resize, size: &[i64]) -> Result<Tensor, 
     Ok(resized?.f_reshape(size)?)
 }
 
-/// All images behind each other, `[B * n, channels, ..]`. One with a single dimension gets another of size 1 in
-/// front of it, as PyTorch's own functions for such do it.
+/// Flattens the batch to `[B * n, channels, ..]`. One-dimensional signals get a height of 1, as in PyTorch's 1D
+/// functions.
 fn images(x: &Tensor) -> Result<Tensor, PrivateError> {
     let images = x.f_flatten(0, 1)?;
     Ok(if images.dim() == 3 { images.f_unsqueeze(2)? } else { images })
 }
 
-/// A number for each dimension; what is not given is in front, and changes nothing.
+/// Extends `given` to `dims` entries by prepending the neutral value.
 fn filled(given: &[u32], dims: usize, nothing: i64) -> Vec<i64> {
     let missing = std::iter::repeat_n(nothing, dims.saturating_sub(given.len()));
     missing.chain(given.iter().copied().map(i64::from)).collect()

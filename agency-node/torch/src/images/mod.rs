@@ -16,7 +16,7 @@ use crate::{compute, failed};
 /// Trains convolutional networks.
 pub type ImageTrainer = UnitTrainer<Images>;
 
-/// Networks over images of so many values.
+/// The family of convolutional networks, for images of `width` values.
 #[derive(Debug)]
 pub struct Images {
     width: usize,

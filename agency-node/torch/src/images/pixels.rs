@@ -1,14 +1,14 @@
 //! Images with labels, pixel by pixel.
 //!
 //! An image with a pixel that is not finite is *bad*, and so is one whose label is not a class: its unit
-//! contributes exact zeros. Knows nothing of networks.
+//! contributes exact zeros. This module is independent of the networks.
 
 use tributary_training::Rows;
 use tributary_training::numerics::softmax;
 
 use crate::inputs::{IGNORED, Inputs, spread};
 
-/// Pixels `[rows, width]`, and the labels of `outputs` logits.
+/// Converts pixels `[rows, width]` and class labels to network inputs.
 pub(super) fn of(rows: Rows<'_>, labels: &[f32], outputs: usize) -> Inputs {
     let mut values = rows.values().to_vec();
     let (mut classes, mut bad) = (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
@@ -16,7 +16,7 @@ pub(super) fn of(rows: Rows<'_>, labels: &[f32], outputs: usize) -> Inputs {
         let class = softmax::class(*label, outputs.max(2));
         let class = class.filter(|_| row.iter().all(|v| v.is_finite()));
         if class.is_none() {
-            // It counts nothing; what it holds goes no further.
+            // Zero the invalid row, so that its values never reach the network.
             row.fill(0.0);
         }
         bad.push(class.is_none());
@@ -25,7 +25,7 @@ pub(super) fn of(rows: Rows<'_>, labels: &[f32], outputs: usize) -> Inputs {
     Inputs::new(bad).with_real(values, rows.width()).with_labels(classes)
 }
 
-/// A few images that are unlike each other, for a trial of this machine.
+/// Returns a few distinct images for the independence probe.
 pub(super) fn probe_inputs(width: usize, outputs: usize) -> Inputs {
     const ROWS: usize = 7;
     let values = (0..ROWS * width).map(|i| (spread(i) * 2.0 - 1.0) as f32).collect();

@@ -1,4 +1,4 @@
-//! The suite, learning, and what the bound on rounding counts on.
+//! Tests of the libtorch image trainer: conformance, input validation and learning.
 
 use tributary_data::Assets;
 use tributary_job::family::{ImageShape, ModelSpec};
@@ -19,7 +19,7 @@ fn conforms() {
         (model(10, 9, 1, &[3, 2], 2), 90, 2),
     ]
     .map(|(model, inputs, outputs)| (ModelSpec::Cnn(model), inputs, outputs));
-    // The others with `cargo xtask test --all`.
+    // `cargo xtask test --all` runs the remaining models.
     let count = if std::env::var_os("TRIBUTARY_ALL").is_some() { models.len() } else { 1 };
     conformance::suite_of_two_ways(
         &|model, inputs, outputs| crate::trainer(model, inputs, outputs, &Assets::none()).unwrap(),

@@ -1,4 +1,4 @@
-//! A base model's tensors, from the file of a checkpoint into a network.
+//! Loads a base model's tensors from a checkpoint into a network.
 
 use std::path::Path;
 
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
     use crate::private::encoder::{Encoder, EncoderOptions};
 
-    /// An encoder's parameters, every one of another value.
+    /// Returns encoder parameters with distinct values.
     fn encoder() -> Parameters {
         let mut parameters = Parameters::new(Kind::Float, 4);
         let kind = EncoderKind::Bert;
@@ -51,7 +51,7 @@ mod tests {
         parameters
     }
 
-    /// Writes them under other names, without those that have none, and loads them again.
+    /// Saves the parameters under new names, omitting those renamed to `None`, and reloads them.
     fn through_a_file(rename: impl Fn(&str) -> Option<String>) -> Result<Parameters, PrivateError> {
         let parameters = encoder();
         let mut tensors = Vec::new();

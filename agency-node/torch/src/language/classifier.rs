@@ -1,7 +1,7 @@
 //! [`Trainer`] for texts with labels: an encoder with a head, or adapters and a head on a frozen one.
 //!
 //! A base is a file that the job names by its hash; it is read once, checked, and shared by all trainers of
-//! the process. What is trained, and so what travels, is what the job's layout lists: everything, or the
+//! the process. The job's layout lists the parameters that are trained and aggregated: all of them, or the
 //! adapters (Hu et al. 2022, "LoRA") and the head.
 
 use std::path::Path;
@@ -23,10 +23,10 @@ use crate::unit_sums::{Core, Shape};
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{NAME, failed, shared_base};
 
-/// What stands before the base's own names, as PEFT has it.
+/// PEFT's prefix for the base model's tensor names.
 const PREFIX: &str = "base_model.model";
 
-/// Trains encoders with a head, or adapters with one.
+/// Trains a classification head together with an encoder or its adapters.
 pub type ClassifierTrainer = UnitTrainer<Classifiers>;
 
 /// Encoders with a head, over texts of `context` tokens.
@@ -43,7 +43,7 @@ impl ClassifierTrainer {
     /// A trainer for an encoder over texts of `inputs` tokens with `outputs` logits.
     ///
     /// # Errors
-    /// An encoder that learns hidden tokens, a base that is not among the assets or does not fit, or a
+    /// A masked language model, a base that is not among the assets or does not fit, or a
     /// failure of libtorch.
     pub fn new(
         model: &family::Encoder,
@@ -96,7 +96,7 @@ impl ClassifierTrainer {
         self.family.read(&self.core, rows, |network, tape, texts| network.mean(tape, &texts[0]))
     }
 
-    /// What the head makes of that: logits `[rows, outputs]`.
+    /// Returns the head's logits, `[rows, outputs]`.
     ///
     /// # Errors
     /// As [`predict`](tributary_training::Trainer::predict).
@@ -114,7 +114,7 @@ impl Classifiers {
         }
     }
 
-    /// What a pass makes of each text, row major.
+    /// Applies `pass` to each text and concatenates the results.
     fn read(
         &self,
         core: &Core<EncoderClassifier>,

@@ -1,5 +1,4 @@
-//! Adapters on a made-up base: from the file to sums, and every base that does not fit; and encoders of which
-//! everything is trained.
+//! Tests of text classifiers: adapters on a synthetic base model, incompatible base models, and fully trained encoders.
 
 use std::collections::HashMap;
 use std::num::NonZeroUsize;
@@ -32,7 +31,7 @@ fn base(
     base_of(folder, [8, 2, 12], change)
 }
 
-/// The same of another width, with as many heads and hidden numbers.
+/// As `base`, with the given width, head count and inner width.
 fn base_of(
     folder: &std::path::Path,
     [width, heads, hidden]: [u32; 3],
@@ -125,7 +124,7 @@ fn adapters_learn_and_are_clipped_by_text_and_by_person() {
     let after = trainer.predict(&parameters, view()).unwrap();
     let right = after.iter().zip(&labels).filter(|(p, y)| (**p > 0.5) == (**y > 0.5)).count();
     assert!(right >= 10, "{after:?}");
-    // Clipped sums against single gradients, for texts and for persons, while there is much to learn.
+    // Compare clipped sums with individual gradients, per text and per person, early in training.
     let learned = std::mem::replace(&mut parameters, early);
     let clip = 0.05;
     let norm = |g: &[f64]| g.iter().map(|v| v * v).sum::<f64>().sqrt();
@@ -163,7 +162,7 @@ fn adapters_on_the_last_block_alone_are_what_they_are_among_others() {
     let assets = Assets::new(folder.path());
     let mut whole = ClassifierTrainer::new(&all, CONTEXT, 1, &assets).unwrap();
     let mut part = ClassifierTrainer::new(&last, CONTEXT, 1, &assets).unwrap();
-    // The first block's adapters are zero maps, as at the start; everything else is at work.
+    // The first block's adapters are zero, as at initialisation; all others are non-zero.
     let layout = all.layout(CONTEXT, 1);
     let below = layout.total() - part.dimension();
     assert_eq!(below, 2 * (8 + 8) + 2 * (12 + 8));
@@ -180,7 +179,7 @@ fn adapters_on_the_last_block_alone_are_what_they_are_among_others() {
     for (wanted, found) in wanted[below..].iter().zip(&found) {
         assert!((wanted - found).abs() < 1e-5 * size, "{wanted} {found}");
     }
-    // What was kept is what was computed, also for somebody else.
+    // Cached values equal computed ones, also for another trainer.
     let clipped = part.clipped_gradient_sum(&parameters[below..], &batch(), 0.1).unwrap();
     let mut other = ClassifierTrainer::new(&last, CONTEXT, 1, &assets).unwrap();
     drop(part);
@@ -202,7 +201,7 @@ fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
     crate::kept::tests::check_fill(&mut trainer, &parameters, &rows(4), CONTEXT);
 }
 
-/// The sum that an evaluation round is made of says what a direct measurement says.
+/// An evaluation round's sum gives the same metrics as a direct evaluation.
 #[test]
 fn an_evaluation_counts_texts_as_it_counts_rows_of_a_table() {
     let folder = tempfile::tempdir().unwrap();
@@ -344,7 +343,7 @@ fn an_encoder_without_a_base_is_trained_as_a_whole() {
     }
 }
 
-/// The one in plain Rust, which trains these wherever there is no CUDA device.
+/// Compares with the plain Rust trainer, which is used when there is no CUDA device.
 #[test]
 fn both_trainers_of_adapters_compute_the_same() {
     use LoraTarget::{Down, Key, Output, Query, Up, Value};
@@ -353,14 +352,14 @@ fn both_trainers_of_adapters_compute_the_same() {
         ([8, 2, 12], 1, None, vec![Query, Down]),
         ([32, 2, 48], 3, None, vec![Value, Query, Key, Output, Up, Down]),
         ([24, 3, 20], 2, Some(1), vec![Up, Key]),
-        // Heads of more than one register that begin within one.
+        // Attention heads that span several SIMD registers and start in the middle of one.
         ([40, 2, 20], 1, None, vec![Query, Value]),
         // The head alone.
         ([24, 3, 20], 2, Some(0), vec![Query]),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let mut model = base_of(folder.path(), sizes, |name, _, values| {
-            // Else a block hardly changes what it reads.
+            // Without larger weights, a block hardly changes its input.
             let many = if name.contains("LayerNorm") { 1.0 } else { 6.0 };
             values.iter_mut().for_each(|value| *value *= many);
             true
@@ -397,7 +396,7 @@ fn both_trainers_of_adapters_compute_the_same() {
             other.gradient_sum(&parameters, &batch).unwrap(),
         ];
         near(&sums[0], &sums[1]);
-        // A text that is none, a class that is none, and persons.
+        // Include an invalid text, an invalid class, and grouping by person.
         values[7 * CONTEXT] = 0.5;
         let view = Rows::new(&values, CONTEXT).unwrap();
         let mut units = vec![3u32; count / 3];
@@ -415,7 +414,7 @@ fn both_trainers_of_adapters_compute_the_same() {
             let again = alone.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
             assert_eq!(again, found, "threads change no bit");
         }
-        // A text's bits are its own, in any place and company.
+        // A text's result is bit-identical regardless of its position and of the other rows in the batch.
         let one = |rows: &[f32], labels: &[f32], units: &[u32], trainer: &mut dyn Trainer| {
             let rows = Rows::new(rows, CONTEXT).unwrap();
             let batch = Batch::with_units(rows, labels, units).unwrap();
@@ -427,7 +426,7 @@ fn both_trainers_of_adapters_compute_the_same() {
     }
 }
 
-/// Two texts of a row are alike or not, whichever comes first; a row without one of them adds exact zeros.
+/// The similarity of a text pair is symmetric. A row that lacks one text contributes exact zeros.
 #[test]
 fn two_texts_of_a_row_are_compared() {
     let folder = tempfile::tempdir().unwrap();

@@ -20,21 +20,22 @@ use crate::{compute, failed};
 /// Trains decoders.
 pub type LanguageTrainer = UnitTrainer<Decoders<Decoder>>;
 
-/// A network that says the next token of a text.
+/// A network that predicts the next token of a text.
 pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
     /// Tokens `[B, T]` to logits `[B, T, tokens]`.
     ///
     /// # Errors
-    /// A token that it does not have, or a failure of libtorch.
+    /// A token outside the vocabulary, or a failure of libtorch.
     fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError>;
 
-    /// Tokens `[B, T]` to logits of what follows them, `[B, tokens]`.
+    /// Tokens `[B, T]` to next-token logits, `[B, tokens]`.
     ///
     /// # Errors
     /// As [`logits`](Self::logits).
     fn next(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError>;
 
-    /// Logits with their targets `[B, ..]`, of which those below 0 count nothing; at least where there is something to learn.
+    /// Returns logits with their targets `[B, ..]`. Negative targets are ignored, and an implementation may omit their
+    /// positions.
     ///
     /// # Errors
     /// As [`logits`](Self::logits).
@@ -47,7 +48,7 @@ pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
         Ok((self.logits(tape, tokens)?, targets.shallow_clone()))
     }
 
-    /// What each of some windows `[B, T]` loses; they may be computed together.
+    /// Returns the losses of each of the windows `[B, T]`, which may be batched.
     ///
     /// # Errors
     /// As [`logits`](Self::logits).
@@ -81,7 +82,7 @@ impl CausalNetwork for Decoder {
     }
 }
 
-/// Decoders over windows of so many tokens and the one that follows.
+/// The family of decoders, for windows of `context` tokens plus the next token.
 #[derive(Debug)]
 pub struct Decoders<N> {
     context: usize,
@@ -157,7 +158,7 @@ impl LanguageTrainer {
 }
 
 impl<N: CausalNetwork> UnitTrainer<Decoders<N>> {
-    /// What the network says after each token: logits `[rows, context, tokens]`, row major.
+    /// Returns the next-token logits at every position, `[rows, context, tokens]`, row major.
     ///
     /// # Errors
     /// As [`predict`](tributary_training::Trainer::predict).
@@ -222,7 +223,7 @@ impl<N: CausalNetwork> Family for Decoders<N> {
     ) -> Result<Vec<f32>, TrainerError> {
         let known = |token: &f32| *token >= 0.0 && (*token as usize) < self.tokens;
         if !texts.values().iter().all(known) || texts.width() > self.context {
-            return Err(failed("a text of other tokens, or longer than the context"));
+            return Err(failed("a text has tokens outside the vocabulary or is longer than the context"));
         }
         let read: Vec<i64> = texts.values().iter().map(|token| *token as i64).collect();
         core.read(|network, tape, device| {

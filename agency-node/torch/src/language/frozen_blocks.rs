@@ -1,8 +1,7 @@
-//! What the blocks below the first adapter make of a text: computed once for each text, then kept.
+//! A text classifier that caches the output of the blocks below the first adapter.
 //!
-//! Those blocks are frozen, so it is a function of the text alone, and training passes through the last
-//! blocks only. Every text is computed by itself and without padding: nothing in it can depend on
-//! another one. Knows no adapters, labels or gradients.
+//! Those blocks are frozen, so their output depends only on the text, and training runs only the remaining blocks. Each
+//! text is computed separately and without padding, so it cannot depend on another.
 
 use tch::{Tensor, no_grad};
 
@@ -41,7 +40,7 @@ impl EncoderClassifier {
         self.encoder.mean_from(tape, value, tokens, self.block)
     }
 
-    /// Logits `[B, outputs]` of texts; of two texts, how far they are alike.
+    /// Returns logits `[B, outputs]`. For a text pair, the head reads the cosine similarity of the embeddings.
     pub(super) fn logits(
         &self,
         tape: &mut Tape<'_>,
@@ -58,7 +57,7 @@ impl EncoderClassifier {
         self.head.forward(tape, &read)
     }
 
-    /// What enters the first block with adapters, `[B, T, width]`; zeros where a text has ended.
+    /// Returns the input of the first block with adapters, `[B, T, width]`, padded with zeros.
     fn entering(&self, parameters: &Parameters, tokens: &Tensor) -> Result<Tensor, PrivateError> {
         let positions = tokens.size().last().copied().unwrap_or(0);
         let all = Vec::<i64>::try_from(tokens.f_flatten(0, -1)?)?;
@@ -72,7 +71,7 @@ impl EncoderClassifier {
         Ok(Tensor::f_stack(&texts, 0)?)
     }
 
-    /// The same for one text, `[length, width]`.
+    /// Returns the frozen blocks' output for one text, `[length, width]`.
     fn text(&self, parameters: &Parameters, tokens: &[i64]) -> Result<Tensor, PrivateError> {
         if tokens.is_empty() {
             let options = (parameters.kind(), parameters.device());
@@ -96,7 +95,7 @@ impl Network for EncoderClassifier {
     }
 
     /// Inputs are tokens `[B, T]`, those of another text where two are compared, and labels `[B]`
-    /// (i64, -100 where a row counts nothing).
+    /// (i64, -100 for ignored rows).
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
         let Some((labels, texts)) = inputs.split_last() else {
             return Err(PrivateError::Examples("no inputs".into()));

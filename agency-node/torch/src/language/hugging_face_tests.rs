@@ -1,7 +1,7 @@
-//! Released adapters load in PEFT, onto a released base, and say the same there.
+//! Released adapters load in PEFT, onto a released base, and give the same logits there.
 //!
-//! Needs a Python with torch, transformers and peft: `cargo xtask check-hf` sets one up and runs this. Else
-//! the test says so and passes, unless `TRIBUTARY_REQUIRE_HF=1` is set.
+//! Needs a Python with torch, transformers and peft: `cargo xtask check-hf` sets one up and runs this. Otherwise the
+//! test prints a note and passes, unless `TRIBUTARY_REQUIRE_HF=1` is set.
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -99,7 +99,7 @@ fn texts() -> Vec<f32> {
     (0..3).flat_map(|row| (0..CONTEXT).map(move |i| token(row, i))).collect()
 }
 
-/// What PEFT says of the adapters in a folder, beside these logits of ours.
+/// Loads the adapters in `folder` with PEFT, and returns its comparison with `logits`.
 fn told_by_peft(python: &Path, folder: &Path, logits: &[f32]) -> Value {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/python/load_adapters.py");
     let tokens: Vec<Vec<i64>> =

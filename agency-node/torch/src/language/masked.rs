@@ -1,7 +1,7 @@
-//! Encoders that learn to tell hidden tokens, from texts without labels.
+//! Masked language modelling with encoders, on unlabelled text.
 //!
-//! Which tokens is a function of the window and the parameters ([`tributary_data::language::masking`]), so that a
-//! record's gradient depends on nothing else; where losses are measured it is one of the window alone.
+//! The masked positions are a function of the window and the parameters ([`tributary_data::language::masking`]), so a
+//! record's gradient depends on nothing else. In evaluation they depend on the window alone.
 
 use tributary_data::language::masking::{self, Salt};
 use tributary_job::family::{Encoder, Family as _};
@@ -17,22 +17,22 @@ use crate::unit_sums::{Core, Shape};
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{NAME, compute, failed};
 
-/// Trains encoders by hidden tokens.
+/// Trains masked language models.
 pub type MaskedTrainer = UnitTrainer<MaskedLanguageModels>;
 
-/// Encoders over windows with gaps.
+/// The family of masked language models.
 #[derive(Debug)]
 pub struct MaskedLanguageModels(Masking);
 
 impl MaskedTrainer {
-    /// A trainer for an encoder over rows of `inputs` values: the places of a window and the mask token.
+    /// A trainer for an encoder over rows of `inputs` values: a window's tokens and the mask token.
     ///
     /// # Errors
     /// An encoder that learns labels, a network that does not fit the job's layout, or a failure of
     /// libtorch.
     pub fn new(model: &Encoder, inputs: usize) -> Result<Self, TrainerError> {
         let Some(share) = model.masking else {
-            let what = "learn hidden tokens";
+            let what = "learn masked tokens";
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         };
         let options = options(model);
@@ -54,8 +54,7 @@ impl MaskedTrainer {
         Ok(Self { core, family: MaskedLanguageModels(masking) })
     }
 
-    /// What the network says about every place of windows as they are, with nothing hidden but what already
-    /// is: logits `[rows, context, vocabulary]`, row major.
+    /// Returns logits `[rows, context, vocabulary]`, row major, for every position, without masking further tokens.
     ///
     /// # Errors
     /// As [`predict`](tributary_training::Trainer::predict).
@@ -118,7 +117,7 @@ impl Family for MaskedLanguageModels {
     }
 }
 
-/// Euclid's.
+/// Returns the greatest common divisor.
 fn common_divisor(a: usize, b: usize) -> usize {
     if b == 0 { a } else { common_divisor(b, a % b) }
 }

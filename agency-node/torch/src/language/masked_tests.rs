@@ -1,5 +1,5 @@
-//! Encoders that learn hidden tokens, against a loop over units, and what must hold whatever the batch; and
-//! their released file as the base of adapters.
+//! Tests of masked language models: comparison with a per-unit loop, independence of records, and reuse of a released
+//! model as a base.
 
 use tributary_data::assets::file_sha256;
 use tributary_data::language::masking::{Salt, mask};
@@ -13,7 +13,7 @@ use tributary_training::{Batch, ClippedSum, Rows, Trainer, TrainerError};
 
 use super::{ClassifierTrainer, MaskedTrainer};
 
-/// Places of a window, and the mask token.
+/// Positions of a window, and the mask token.
 const INPUTS: usize = 11;
 const TOKENS: usize = 12;
 const MASK: f32 = 11.0;
@@ -112,7 +112,7 @@ fn clipped_sums_equal_a_loop_over_units_and_no_unit_moves_them_by_more() {
     }
 }
 
-/// Which tokens are hidden follows from the window and the parameters alone.
+/// The masked positions depend only on the window and the parameters.
 #[test]
 fn a_windows_gradient_depends_on_no_other_and_changes_with_the_parameters() {
     let model = model(Some(0.3), 4);
@@ -138,8 +138,8 @@ fn a_windows_gradient_depends_on_no_other_and_changes_with_the_parameters() {
                 assert!(off < 1e-12 * norm(&alone.sum), "place {place}: {off}");
             }
         }
-        // The same window again in the next round: other parameters, so another gradient, and not only by
-        // as much as they have moved.
+        // In the next round the parameters differ, so the same window gets another mask and a substantially different
+        // gradient.
         let mut moved = parameters.clone();
         moved[0] = f32::from_bits(moved[0].to_bits() + 1);
         let (a, b) = (Salt::of(&parameters), Salt::of(&moved));
@@ -192,7 +192,7 @@ fn what_is_no_window_and_what_has_nothing_to_hide_contribute_exact_zeros() {
     assert!(MaskedTrainer::new(&self::model(None, 3), INPUTS).is_err());
 }
 
-/// Learns to fill gaps; its released file then is a base like any other.
+/// The model learns masked tokens, and its released file works as a base model.
 #[test]
 fn hidden_tokens_are_learned_and_the_released_file_is_a_base_for_adapters() {
     let model = model(Some(0.15), 16);
@@ -253,7 +253,7 @@ fn hidden_tokens_are_learned_and_the_released_file_is_a_base_for_adapters() {
     let mut classifier = ClassifierTrainer::new(&adapted, context, 1, &assets).unwrap();
     let start = adapted.layout(context, 1).initial_parameters(1);
     let found = classifier.means(&start, texts()).unwrap();
-    // The same encoder with a head, every parameter given: adapters begin as nothing.
+    // Compare with the same encoder and head without adapters, which start at zero.
     let whole = self::model(None, 4);
     let mut scratch = ClassifierTrainer::new(&whole, context, 1, &Assets::none()).unwrap();
     let encoder = layout.tensors().iter().find(|t| t.name.starts_with("cls.")).unwrap().offset;

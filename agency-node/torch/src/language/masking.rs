@@ -1,7 +1,7 @@
-//! Windows with masked tokens: what an encoder reads, at which places it predicts, and the tokens that were there.
+//! Windows with masked tokens: the encoder's input, the masked positions, and the original tokens.
 //!
 //! A window that holds anything but tokens and, after them, padding is *bad*: its unit contributes exact
-//! zeros. One in which nothing may be masked has no loss. Knows nothing of networks.
+//! zeros. One in which nothing may be masked has no loss. This module is independent of the networks.
 
 use tributary_data::PADDING;
 use tributary_data::language::masking::{MaskedWindow, Salt, mask};
@@ -13,22 +13,22 @@ use crate::inputs::{IGNORED, Inputs, spread};
 /// How tokens are masked.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Masking {
-    /// Tokens of the vocabulary.
+    /// Vocabulary size.
     pub(super) vocabulary: usize,
-    /// Share of a window's tokens.
+    /// Fraction of a window's tokens that are masked.
     pub(super) share: f64,
-    /// Places of a window.
+    /// Number of positions per window.
     pub(super) context: usize,
 }
 
 impl Masking {
-    /// Most tokens that are masked in a window.
+    /// Maximum number of masked tokens per window.
     pub(super) fn most(&self) -> usize {
         hidden_tokens(self.share, self.context)
     }
 
-    /// Of windows, each with the mask token behind it: tokens `[rows, context]` (-1 where there is none), places
-    /// and what stood there `[rows, most]`.
+    /// Masks windows, each of which is followed by the mask token. Returns tokens `[rows, context]` (-1 for padding),
+    /// and the masked positions and original tokens, `[rows, max_masked]` each.
     pub(super) fn hide(&self, rows: Rows<'_>, salt: &Salt) -> Inputs {
         let (count, context, most) = (rows.len(), self.context, self.most());
         let mut read = Vec::with_capacity(count * context);
@@ -50,7 +50,7 @@ impl Masking {
         inputs.with_whole(places, most, 0).with_whole(targets, most, IGNORED)
     }
 
-    /// A few windows of several lengths that are unlike each other, for a trial of this machine.
+    /// Returns a few distinct windows of different lengths for the independence probe.
     pub(super) fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
         const ROWS: usize = 7;
         let context = self.context;

@@ -1,10 +1,10 @@
 //! [`Trainer`](tributary_training::Trainer) for text on libtorch.
 //!
 //! [`LanguageTrainer`] learns the next token with a decoder, [`PretrainedTrainer`] with adapters on a pretrained one,
-//! [`MaskedTrainer`] hidden tokens with an encoder, [`ClassifierTrainer`] a text's label with an encoder or with adapters on a frozen one;
-//! `unit_trainer.rs` and `unit_sums.rs` have what they share with images.
+//! [`MaskedTrainer`] masked tokens with an encoder, [`ClassifierTrainer`] a text's label with an encoder or with
+//! adapters on a frozen one; `unit_trainer.rs` and `unit_sums.rs` have the code shared with images.
 //!
-//! Nothing that is trained survives between calls, and what does (`kept.rs`) is a function of a text and a
+//! No trained state persists between calls. Each cached value (`frozen_cache.rs`) is a function of a text and a
 //! public file. Memory depends on the job's `microbatch` and not on the batch.
 
 mod checkpoint;
@@ -27,7 +27,7 @@ pub use decoder::LanguageTrainer;
 pub use masked::MaskedTrainer;
 pub use pretrained::PretrainedTrainer;
 
-/// What a window loses: logits `[1, T, tokens]`, targets `[1, T]`, of which those below 0 count nothing.
+/// Computes a window's losses from logits `[1, T, tokens]` and targets `[1, T]`. Negative targets are ignored.
 fn token_losses(logits: &Tensor, targets: &Tensor) -> Result<TokenLosses, PrivateError> {
     let nats = cross_entropy(logits, targets)?.f_sum(Kind::Double)?;
     let count = |which: Tensor| -> Result<u64, PrivateError> {

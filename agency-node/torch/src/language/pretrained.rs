@@ -1,7 +1,7 @@
-//! Adapters on a pretrained decoder: the base is read from the files that the job names, and each record by itself.
+//! Adapters on a pretrained decoder, whose base model is read from the files that the job names.
 //!
-//! A record is as long as its text and not as the context, and its logits are made where something is learned. Both follow from
-//! that record alone, so no other one can show in its gradient.
+//! A record is computed at its own length, not the context length, and logits are computed only at target positions.
+//! Both depend on that record alone, so no other record affects its gradient.
 
 use std::path::PathBuf;
 
@@ -21,7 +21,7 @@ use crate::unit_sums::{Core, Shape};
 use crate::unit_trainer::UnitTrainer;
 use crate::{compute, failed, shared_base};
 
-/// Places to a multiple of which a text is filled up: products of matrices are faster then.
+/// Texts are padded to a multiple of this length, which speeds up matrix products.
 const PLACES: i64 = 16;
 
 /// Trains adapters on pretrained decoders.
@@ -31,7 +31,7 @@ impl PretrainedTrainer {
     /// A trainer for windows of `inputs` tokens (the last only a label) and a tokenizer of `outputs`.
     ///
     /// # Errors
-    /// A base that is not among the assets or is not what the job says, or a failure of libtorch.
+    /// A base that is not among the assets or does not match the job, or a failure of libtorch.
     pub fn of(
         model: &Pretrained,
         inputs: usize,
@@ -78,7 +78,7 @@ fn weights(
     assets.find("base model", &file.sha256).map_err(|error| error.to_string())
 }
 
-/// Whether the base's own description is the job's: tensors do not show how many heads they are for.
+/// Checks that the base model's `config.json` matches the job, because tensor shapes do not reveal the number of heads.
 fn check_config(resolved: &Resolved, assets: &Assets) -> Result<(), String> {
     let Some(config) = resolved.config() else { return Err("the job names no config.json".into()) };
     let path =
@@ -86,8 +86,8 @@ fn check_config(resolved: &Resolved, assets: &Assets) -> Result<(), String> {
     decoder_matches(&path, &resolved.network)
 }
 
-/// Reads all parameters from a checkpoint; those that only products read stay in their kind. Some files leave out what stands
-/// before every name of the base.
+/// Reads all parameters from a checkpoint. Weights used only in matrix products are stored in the products' data type.
+/// Some checkpoints omit the common prefix of the tensor names.
 fn read_base(
     paths: &[PathBuf],
     parameters: &mut Parameters,
@@ -155,7 +155,7 @@ impl CausalNetwork for PretrainedDecoder {
             return Ok((self.logits(tape, tokens)?, targets.shallow_clone()));
         }
         let places = targets.f_select(0, 0)?.f_ge(0)?.f_nonzero()?.f_flatten(0, -1)?;
-        // A text without anything to learn has a loss of zero, and needs a place for it.
+        // A text without targets has zero loss, but still needs one position.
         let last =
             if places.numel() == 0 { 0 } else { places.f_select(0, -1)?.f_int64_value(&[])? };
         let places = if places.numel() == 0 {

@@ -1,4 +1,4 @@
-//! A decoder again, in plain loops over f64, from the definitions: an oracle for the real one.
+//! A test oracle for the decoder, written from the definitions as plain loops over f64.
 //!
 //! Reads tensors by the names that Hugging Face's Llama and StableLM give them and shares no code with
 //! the network.
@@ -41,7 +41,7 @@ impl Reference<'_> {
         x.iter().zip(scale).zip(shift).map(one).collect()
     }
 
-    /// Coordinates i and i + half of a head, turned by `position * base^(-2 i / size)`.
+    /// Coordinates i and i + half of a head, rotated by `position * base^(-2 i / size)`.
     fn turned(&self, x: &[f64], position: usize) -> Vec<f64> {
         let half = x.len() / 2;
         let mut out = x.to_vec();

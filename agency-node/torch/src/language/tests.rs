@@ -1,4 +1,4 @@
-//! Decoders against a loop over units, and what must hold whatever the batch.
+//! Tests of decoders: comparison with a per-unit loop, and independence of records.
 
 use tributary_data::PADDING;
 use tributary_job::family::{Decoder, Family as _, NormKind};
@@ -143,7 +143,7 @@ fn what_is_no_text_contributes_exact_zeros_and_its_person_too() {
         assert!(found.sum.iter().all(|v| *v == 0.0));
         assert_eq!(found.non_finite, if units.is_some() { 2 } else { 4 });
     }
-    // Nothing drawn: zeros of the full length.
+    // An empty sample gives a full-length zero vector.
     let none = trainer.clipped_gradient_sum(&parameters, &batch(&[], &labels, None), 0.1).unwrap();
     assert_eq!(none, ClippedSum::zeros(parameters.len()));
 }
@@ -179,7 +179,7 @@ fn losses_are_those_of_a_uniform_guess_before_training_and_fall() {
     assert_eq!(before.tokens, tokens);
     let mean = before.nats / before.tokens as f64;
     assert!((mean - (TOKENS as f64).ln()).abs() < 0.3, "{mean}");
-    // The loss is a window's sum over the context's length.
+    // The loss is a window's sum divided by the context length.
     for _ in 0..150 {
         let gradient = trainer.gradient_sum(&parameters, &batch(&values, &labels, None)).unwrap();
         parameters.iter_mut().zip(&gradient).for_each(|(p, g)| *p -= 0.1 * *g as f32);

@@ -1,7 +1,7 @@
-//! Texts with labels: what a classifier reads, and what it should say.
+//! Converts labelled texts to a classifier's inputs and targets.
 //!
 //! A text that holds anything but tokens and, after them, padding is *bad*, and so is one whose label is
-//! no class: its unit contributes exact zeros. Knows nothing of networks.
+//! no class: its unit contributes exact zeros. This module is independent of the networks.
 
 use tributary_data::{PADDING, read_token};
 use tributary_training::Rows;
@@ -9,8 +9,8 @@ use tributary_training::numerics::softmax;
 
 use crate::inputs::{IGNORED, Inputs, spread};
 
-/// Tokens `[rows, context]` (-1 where there is none) of texts over a vocabulary of `tokens`, and the labels of
-/// `outputs` logits, if there are any.
+/// Returns token indices `[rows, context]` (-1 for padding) and, if given, the class labels. `tokens` is the vocabulary
+/// size.
 pub(super) fn of(rows: Rows<'_>, labels: Option<&[f32]>, tokens: usize, outputs: usize) -> Inputs {
     let context = rows.width();
     let mut read = Vec::with_capacity(rows.values().len());
@@ -30,7 +30,7 @@ pub(super) fn of(rows: Rows<'_>, labels: Option<&[f32]>, tokens: usize, outputs:
     Inputs::new(bad).with_whole(read, context, -1).with_labels(classes)
 }
 
-/// The classes of rows; one without any is bad, and a bad row has none.
+/// Converts labels to class indices. An invalid label marks its row as bad, and bad rows get the ignored label.
 fn classes(labels: &[f32], outputs: usize, bad: &mut [bool]) -> Vec<i64> {
     let classes = labels.iter().zip(bad).map(|(label, bad)| {
         let class = softmax::class(*label, outputs.max(2)).filter(|_| !*bad);
@@ -40,7 +40,7 @@ fn classes(labels: &[f32], outputs: usize, bad: &mut [bool]) -> Vec<i64> {
     classes.collect()
 }
 
-/// Two texts of each row, tokens `[rows, context / 2]` each: those of the second are written as tokens that are only read.
+/// Splits each row into two texts, `[rows, context / 2]` each. The second text is encoded as input-only tokens.
 pub(super) fn pairs(rows: Rows<'_>, labels: Option<&[f32]>, tokens: usize) -> Inputs {
     let longest = rows.width() / 2;
     let (mut first, mut second) = (Vec::new(), Vec::new());
@@ -67,7 +67,7 @@ pub(super) fn pairs(rows: Rows<'_>, labels: Option<&[f32]>, tokens: usize) -> In
     }
 }
 
-/// A few texts of several lengths that are unlike each other, for a trial of this machine.
+/// Returns a few distinct texts of different lengths for the independence probe.
 pub(super) fn probe_inputs(context: usize, tokens: usize, outputs: usize, pairs: bool) -> Inputs {
     const ROWS: usize = 7;
     let context = if pairs { context / 2 } else { context };

@@ -1,15 +1,15 @@
-//! Windows of tokens: what a decoder reads, and what it should say.
+//! Converts token windows to a decoder's inputs and targets.
 //!
 //! A window that holds anything but tokens and, after them, padding is *bad*: its unit contributes
-//! exact zeros. Knows nothing of networks.
+//! exact zeros. This module is independent of the networks.
 
 use tributary_data::{PADDING, read_token};
 use tributary_training::Rows;
 
 use crate::inputs::{IGNORED, Inputs, spread};
 
-/// Tokens `[rows, context]` (0 where there is none) and those that follow `[rows, context]`, of windows over a
-/// vocabulary of `tokens`.
+/// Returns token indices (0 for padding) and next-token targets, `[rows, context]` each. `tokens` is the vocabulary
+/// size.
 pub(super) fn of(rows: Rows<'_>, tokens: usize) -> Inputs {
     let context = rows.width() - 1;
     let size = rows.len() * context;
@@ -33,7 +33,7 @@ pub(super) fn of(rows: Rows<'_>, tokens: usize) -> Inputs {
     Inputs::new(bad).with_whole(read, context, 0).with_whole(targets, context, IGNORED)
 }
 
-/// A few windows that are unlike each other, for a trial of this machine.
+/// Returns a few distinct windows for the independence probe.
 pub(super) fn probe_inputs(context: usize, tokens: usize) -> Inputs {
     const ROWS: usize = 7;
     let values = |offset: usize| {

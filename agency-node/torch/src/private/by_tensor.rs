@@ -1,8 +1,8 @@
-//! The weighted sum of the units' gradients by tensor operations alone: for networks on another device, whose
-//! values the loops of `kernels.rs` do not reach, and for oracles in f64.
+//! The weighted sum of per-unit gradients, using only tensor operations. It serves networks on a GPU, whose memory
+//! `kernels.rs` cannot read, and f64 test oracles.
 //!
-//! Units pass one by one, so every one of them through operations of the same shapes, whatever stands beside it.
-//! Only norms and the finished sums leave the device.
+//! Units are processed one at a time with identical shapes, so they are independent of each other. Only norms and the
+//! final sums leave the device.
 
 use tch::{Kind, Tensor};
 
@@ -10,7 +10,7 @@ use super::ops::Form;
 use super::sums::Sums;
 use super::{ParameterId, PrivateError};
 
-/// What the units' gradients by one parameter are made of, and the parameter's shape.
+/// One parameter's shape and the factors of its per-unit gradients.
 pub(super) struct Part {
     pub(super) id: ParameterId,
     pub(super) shape: Vec<i64>,
@@ -52,7 +52,7 @@ pub(super) fn add_to(
 }
 
 impl Part {
-    /// One unit's gradient, flat and in f64; within it sums are made in the network's kind.
+    /// Returns one unit's flattened gradient in f64. Sums within the unit use the network's data type.
     fn gradient(&self, unit: i64) -> Result<Tensor, PrivateError> {
         let mut total: Option<Tensor> = None;
         for form in &self.forms {

@@ -1,8 +1,8 @@
-//! A convolutional network as jobs ask for it: blocks of a convolution, ReLU and max-pooling, then one
+//! The network of the `cnn` family: blocks of a convolution, ReLU and max-pooling, then one
 //! linear head.
 //!
-//! Inputs are images as rows of a table, pixel by pixel, and, last, their labels. Knows nothing of
-//! clipping or files.
+//! Inputs are images as rows of a table, pixel by pixel, and, last, their labels. This module is independent of
+//! clipping and files.
 
 use tch::Tensor;
 use tributary_job::spec::CnnShape;
@@ -11,17 +11,17 @@ use super::nn::{Linear, label_loss};
 use super::ops::conv::Geometry;
 use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, exactly};
 
-/// No padding: what a filter sees is always pixels of the image.
+/// Stride 1 without padding, so filters cover only real pixels.
 const GEOMETRY: Geometry = Geometry { stride: 1, padding: 0 };
 
-/// Sizes of the images and of what looks at them.
+/// Dimensions of the images and layers.
 #[derive(Debug, Clone, Copy)]
 pub struct ConvolutionalOptions {
     /// Height, width and channels of an image.
     pub image: [i64; 3],
     /// Side of the filters.
     pub kernel: i64,
-    /// Side of the squares that are pooled.
+    /// Side of the pooling window.
     pub pool: i64,
     /// Logits.
     pub outputs: i64,
@@ -40,7 +40,7 @@ impl Convolutional {
     /// `fc.bias`.
     ///
     /// # Errors
-    /// Names that are there already, or a failure of libtorch.
+    /// Duplicate parameter names, or a failure of libtorch.
     pub fn new(
         parameters: &mut Parameters,
         shape: &CnnShape,
@@ -79,7 +79,7 @@ impl Convolutional {
 }
 
 impl Network for Convolutional {
-    /// Inputs are rows `[B, pixels]` and labels `[B]` (i64, -100 where a row counts nothing).
+    /// Inputs are rows `[B, pixels]` and labels `[B]` (i64, -100 for ignored rows).
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
         let [rows, labels] = exactly(inputs)?;
         label_loss(&self.logits(tape, rows)?, labels)

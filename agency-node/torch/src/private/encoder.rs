@@ -1,4 +1,4 @@
-//! An encoder of post-norm blocks (Devlin et al. 2019, "BERT", and its kinds), and its mean over a text's tokens.
+//! An encoder of post-norm blocks (Devlin et al. 2019, "BERT", and its variants), and its mean over a text's tokens.
 //!
 //! Tensors are named and laid out as in Hugging Face's `BertModel` without its pooler. The pooling is
 //! that of sentence-transformers. No dropout.
@@ -12,11 +12,11 @@ use super::{Init, ParameterId, Parameters, PrivateError, Tape};
 /// Sizes of an encoder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EncoderOptions {
-    /// How it differs from BERT.
+    /// The BERT variant.
     pub kind: EncoderKind,
-    /// Tokens of the vocabulary.
+    /// Vocabulary size.
     pub tokens: i64,
-    /// Most positions.
+    /// Maximum sequence length.
     pub positions: i64,
     /// Blocks.
     pub layers: usize,
@@ -31,12 +31,12 @@ pub struct EncoderOptions {
 /// An encoder: token indices `[B, T]`, -1 where a text has ended.
 #[derive(Debug)]
 pub struct Encoder {
-    /// Vectors of tokens and of positions.
+    /// Token and position embeddings.
     tables: [ParameterId; 2],
-    /// Vectors of kinds of tokens.
+    /// Token type embeddings.
     types: Option<ParameterId>,
     norm: Norm,
-    /// Its blocks.
+    /// The transformer blocks.
     pub blocks: Vec<EncoderBlock>,
     options: EncoderOptions,
 }
@@ -57,7 +57,7 @@ impl Encoder {
     /// Adds the encoder's parameters.
     ///
     /// # Errors
-    /// A width that is not a multiple of the heads, names that are there already, or a failure of
+    /// A width that is not a multiple of the heads, duplicate parameter names, or a failure of
     /// libtorch.
     pub fn new(parameters: &mut Parameters, options: EncoderOptions) -> Result<Self, PrivateError> {
         Self::named(parameters, "", options)
@@ -97,7 +97,7 @@ impl Encoder {
         word
     }
 
-    /// What enters block number `block`: of tokens `[B, T]`, `[B, T, width]`.
+    /// Maps tokens `[B, T]` to the input of block `block`, `[B, T, width]`.
     ///
     /// # Errors
     /// More positions than the encoder has, or a failure of libtorch.
@@ -134,8 +134,8 @@ impl Encoder {
         Ok(value)
     }
 
-    /// The mean of the outputs over a text's tokens, `[B, width]`, zeros for no tokens; from what
-    /// enters block number `block`.
+    /// Runs the blocks from index `block` on `value`, and returns the mean over each text's tokens, `[B, width]`. An
+    /// empty text gives zeros.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.
@@ -156,14 +156,14 @@ impl Encoder {
         Ok(sum.f_div(&count)?)
     }
 
-    /// Width of what it gives.
+    /// Width of the encoder's output.
     pub fn width(&self) -> i64 {
         self.options.width
     }
 }
 
-/// Which positions may be seen, `[B, 1, 1, T]` (bool). A row without any token (padding of a
-/// microbatch) sees its first position, so that nothing in it is undefined; its loss counts nothing.
+/// Returns the boolean attention mask `[B, 1, 1, T]`. A padding row without tokens attends to its first position, which
+/// avoids NaN; its loss is ignored.
 fn mask(tokens: &Tensor) -> Result<Tensor, PrivateError> {
     let first = Tensor::f_from_slice(&[0i64])?.f_to(tokens.device())?;
     let positions = tokens.size().last().copied().unwrap_or(0);

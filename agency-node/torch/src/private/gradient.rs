@@ -1,6 +1,6 @@
 //! One microbatch: forward, one backward pass, and the weighted sum of the units' gradients.
 //!
-//! Knows how gradients are made and not how examples are cut into microbatches.
+//! The caller divides the examples into microbatches.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,13 @@ use super::sums::Sums;
 use super::tape::{Network, Tape};
 use super::{ParameterId, Parameters, PrivateError};
 
-/// Values that may be held at a time, unless that is too few units.
+/// Maximum number of gradient values held at once, unless that covers too few units.
 const HELD: usize = 1 << 21;
-/// Units whose gradients are made before they are added. More of them read the sum less often.
+/// Minimum number of units whose gradients are computed before they are added. More units mean fewer passes over the
+/// sum.
 pub(crate) const LEAST_UNITS: usize = 4;
 
-/// The units' gradients of one microbatch by every trainable parameter that took part.
+/// The per-unit gradients of one microbatch for every trainable parameter that was used.
 pub(crate) struct Gradients {
     by_parameter: Parts,
     units: usize,
@@ -26,7 +27,7 @@ pub(crate) struct Gradients {
 }
 
 enum Parts {
-    /// In this processor's memory and in f32: for the loops of `kernels.rs`.
+    /// In main memory and in f32, for the loops of `kernels.rs`.
     Here(Vec<(ParameterId, Box<dyn Contribution>)>),
     /// On another device, or in f64.
     Elsewhere(Vec<Part>),
@@ -60,7 +61,7 @@ pub(crate) fn gradients(
     Ok(Gradients { by_parameter, units: rows, dimension: parameters.dimension() })
 }
 
-/// The forms of the rows' gradients, in the order of the pass.
+/// Returns the rows' gradients in factored form, in the order of the forward pass.
 pub(crate) fn row_forms(
     network: &dyn Network,
     parameters: &Parameters,
@@ -98,14 +99,14 @@ impl Gradients {
     /// order and an upper bound of its squared norm, which is not finite where anything in the gradient
     /// is not; a unit that gets no weight adds nothing.
     ///
-    /// The gradients of a few units are made at a time, which are then read while they are in the cache:
-    /// it takes as much memory as a few gradients of the whole network.
+    /// Gradients are materialised for a few units at a time and added while they are in the CPU cache. This takes as
+    /// much memory as a few gradients of the whole network.
     pub(crate) fn add_to(
         &mut self,
         sums: &mut Sums,
         mut weigh: impl FnMut(usize, f64) -> Option<f64>,
     ) -> Result<(), PrivateError> {
-        // What summing d squares in f64 may lose.
+        // Allow for the rounding error of summing d squares in f64.
         let rounding = 1.0 + (self.dimension + 64) as f64 * f64::EPSILON;
         let by_parameter = match &mut self.by_parameter {
             Parts::Here(parts) => parts,

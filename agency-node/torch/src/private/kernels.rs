@@ -1,8 +1,7 @@
-//! The loops that private training spends its time in: sums of outer products, and weighted sums.
+//! The hot loops of private training: sums of outer products, and weighted sums.
 //!
-//! A result depends on its arguments alone, whatever else is computed before or beside it. Loops over
-//! arrays of one size, so that a tile stays in registers; compiled once for each instruction set and
-//! chosen when the program runs. Knows neither tensors nor units.
+//! Each result depends only on its arguments. The loops use fixed-size arrays, so that a tile stays in registers. They
+//! are compiled for each instruction set and selected at run time, and are independent of tensors and privacy units.
 
 use std::array;
 
@@ -11,15 +10,14 @@ use pulp::Arch;
 /// Rows and columns of a [`Tile`]: twelve registers of 256 bits, or six of 512.
 pub(crate) const ROWS: usize = 6;
 pub(crate) const COLUMNS: usize = 16;
-/// Rows of a tile that have room in the registers as f64.
+/// Number of tile rows that fit in registers as f64.
 const PART: usize = 3;
 /// Columns of a tile in f64.
 pub(crate) const WIDE: usize = 8;
 /// Panels of the right side that stay in the cache while those of the left side pass.
 const CHUNK: usize = 16;
 
-/// A part of a matrix. A matrix is kept as tiles with zeros beyond its edges, those below each other
-/// first.
+/// A block of a matrix. Matrices are stored as zero-padded tiles in column-major tile order.
 pub(crate) type Tile = [[f32; COLUMNS]; ROWS];
 
 /// Number of tiles of a matrix.
@@ -84,7 +82,7 @@ pub(crate) fn add_outer_sums(
     for_instructions(
         #[inline(always)]
         |multiply_add| {
-            // Along a row, so that the sum is fetched before it is needed.
+            // Iterate along a row, so that the sum is prefetched.
             for (chunk, right) in right.chunks(CHUNK * terms).enumerate() {
                 let rows = sum.chunks_mut(ROWS * columns.max(1));
                 for (left, sum) in left.chunks_exact(terms).zip(rows) {
@@ -99,7 +97,7 @@ pub(crate) fn add_outer_sums(
 }
 
 /// Adds `sum_u weight_u matrix_u` to a matrix of `columns` columns, row major, in f64. The matrices
-/// stand one after the other.
+/// are stored consecutively.
 pub(crate) fn add_weighted(matrices: &[Tile], weights: &[f64], sum: &mut [f64], columns: usize) {
     let (parts, _) = matrices.as_flattened().as_flattened().as_chunks::<{ PART * COLUMNS }>();
     let count = (parts.len() / weights.len().max(1)).max(1);
@@ -164,11 +162,11 @@ pub(crate) fn squared_norm(values: &[f32]) -> f64 {
     )
 }
 
-/// Whether there are instructions that multiply and add at once: elsewhere `mul_add` is a slow function.
+/// Whether the CPU has fused multiply-add. Without it, `mul_add` is a slow library call.
 #[derive(Clone, Copy)]
 struct Fused(bool);
 
-/// What products are made in.
+/// A floating-point type that the kernels support.
 trait Real: Copy + Default + std::ops::Mul<Output = Self> + std::ops::Add<Output = Self> {
     fn fused(self, factor: Self, summand: Self) -> Self;
 }
@@ -198,7 +196,7 @@ impl Fused {
     }
 }
 
-/// Runs a loop, compiled for the best instructions that there are.
+/// Runs a loop with the best available instruction set.
 #[inline(always)]
 fn for_instructions<O>(run: impl FnOnce(Fused) -> O) -> O {
     match Arch::new() {
@@ -291,7 +289,7 @@ mod tests {
                 let exact = plain(left, rows, right, columns);
                 wanted.iter_mut().zip(&exact).for_each(|(sum, v)| *sum += weight * v);
                 let made = made(left, rows, right, columns, terms);
-                // Nothing but zeros beyond the edges: the norm is that of the matrix.
+                // The padding is zero, so the norm equals that of the matrix.
                 let squared = squared_norm(made.as_flattened().as_flattened());
                 let exact: f64 = exact.iter().map(|v| v * v).sum();
                 prop_assert!((squared - exact).abs() <= 1e-5 * exact + 1e-9, "{squared} {exact}");
@@ -313,8 +311,8 @@ mod tests {
         }
     }
 
-    /// What sensitivity rests on: a matrix has the same bits wherever it is made, and in a sum it stands
-    /// for itself.
+    /// The sensitivity bound relies on this: a unit's matrix is bit-identical at any position, and enters the sum
+    /// independently.
     #[test]
     fn a_units_bits_do_not_depend_on_what_stands_beside_it() {
         let (terms, rows, columns) = (33, 20, 37);

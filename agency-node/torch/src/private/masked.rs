@@ -1,7 +1,7 @@
-//! An encoder that tells hidden tokens (Devlin et al. 2019, "BERT", section 3.1).
+//! A masked language model (Devlin et al. 2019, "BERT", section 3.1).
 //!
-//! Tensors are named and laid out as in Hugging Face's `BertForMaskedLM`: a map, a normalisation and a bias
-//! of their own, and the word embeddings as the output map. Which tokens are hidden comes from outside.
+//! Tensors are named and laid out as in Hugging Face's `BertForMaskedLM`: the head has a linear layer, a normalisation
+//! and a bias, and its output layer is tied to the word embeddings. The caller chooses the masked tokens.
 
 use tch::Tensor;
 use tributary_job::spec::ENCODER_EPSILON;
@@ -36,8 +36,8 @@ impl MaskedEncoder {
         Ok(Self { encoder, transform, norm, bias })
     }
 
-    /// What stands at some places of each text: tokens `[B, T]` (-1 where a text has ended) and places
-    /// `[B, K]` to logits `[B, K, vocabulary]`.
+    /// Maps tokens `[B, T]` (-1 for padding) and positions `[B, K]` to the logits at those positions,
+    /// `[B, K, vocabulary]`.
     ///
     /// # Errors
     /// As [`Encoder::enter`].
@@ -58,9 +58,8 @@ impl MaskedEncoder {
 }
 
 impl Network for MaskedEncoder {
-    /// Inputs are tokens `[B, T]`, places `[B, K]` and what stood there `[B, K]` (-100 where a place counts
-    /// nothing). The loss is divided by K, so that neither learning rates nor clip norms depend on the
-    /// context.
+    /// Inputs are tokens `[B, T]`, masked positions `[B, K]` and their original tokens `[B, K]` (-100 for ignored
+    /// positions). The loss is divided by K, so that neither learning rates nor clip norms depend on the context.
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
         let [tokens, places, targets] = exactly(inputs)?;
         let logits = self.logits(tape, tokens, places)?;

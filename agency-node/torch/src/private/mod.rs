@@ -1,23 +1,23 @@
-//! Private training of real networks on libtorch: gradients of single units from one backward pass.
+//! Private training of neural networks on libtorch: per-unit gradients from one backward pass.
 //!
 //! A forward pass goes through a [`Tape`], which records for each operation with parameters its
 //! kind, input and pre-activation. The parameters carry no `requires_grad`; the first
 //! pre-activations are the leaves. One backward pass of the summed loss towards the pre-activations
-//! brings everything that per-unit norms and the clipped sum are made of (Goodfellow 2015; Bu et al.
+//! yields all terms of the per-unit norms and the clipped sum (Goodfellow 2015; Bu et al.
 //! 2023, "book-keeping"); there is no second one.
 //!
-//! # What holds for the result
+//! # Guarantees
 //! * A unit is one row of the examples, or several consecutive ones summed before the norm.
-//! * Parameters used several times (tied embeddings) are summed before the norm. Frozen parameters
-//!   cost nothing; below the first trainable one nothing is recorded.
-//! * A norm is an upper bound of the norm of the numbers that are added. A unit with a value that is
-//!   not finite contributes exact zeros.
-//! * Within a unit sums are made in f32 and depend on that unit alone; over units they are made in f64,
-//!   and [`float_error`] bounds what rounding adds to their sensitivity.
+//! * Parameters used several times (tied embeddings) are summed before the norm. Frozen parameters cost nothing; below
+//!   the first trainable one nothing is recorded.
+//! * A norm is an upper bound of the norm of the numbers that are added. A unit with a value that is not finite
+//!   contributes exact zeros.
+//! * Within a unit sums are made in f32 and depend on that unit alone; over units they are made in f64, and
+//!   [`float_error`] bounds what rounding adds to their sensitivity.
 //! * Memory depends on the microbatch and not on the batch; a few units' gradients are held at a time.
 //!
-//! There is no batch normalisation, which lets records see each other. What dropout leaves out comes with the
-//! rows: this module draws no random number. It must not know noise, budgets, files or peers.
+//! There is no batch normalisation, because it mixes records. Dropout seeds arrive with the rows, so this module draws
+//! no random numbers. It must not depend on noise, budgets, files or peers.
 
 mod by_tensor;
 mod contribution;
@@ -50,10 +50,10 @@ use tch::{TchError, Tensor};
 /// Why a private gradient cannot be computed.
 #[derive(Debug, thiserror::Error)]
 pub enum PrivateError {
-    /// The network is put together wrongly.
+    /// The network definition is invalid.
     #[error("network: {0}")]
     Network(String),
-    /// The examples do not fit.
+    /// The inputs do not match the network.
     #[error("examples: {0}")]
     Examples(String),
     /// libtorch failed.
@@ -61,7 +61,7 @@ pub enum PrivateError {
     Torch(#[from] TchError),
 }
 
-/// The inputs of a network that takes so many.
+/// Returns the inputs as an array, or an error unless there are exactly `N`.
 pub(crate) fn exactly<const N: usize>(inputs: &[Tensor]) -> Result<&[Tensor; N], PrivateError> {
     let other = |_| PrivateError::Examples(format!("{} inputs, not {N}", inputs.len()));
     inputs.try_into().map_err(other)

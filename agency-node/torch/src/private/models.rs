@@ -1,4 +1,4 @@
-//! Ready networks: those that the benchmark compares, and a small decoder.
+//! Predefined networks: those that the benchmark compares, and a small decoder.
 //!
 //! Each is a function that adds parameters and returns the network. Inputs are the rows and, last,
 //! the labels.
@@ -35,7 +35,7 @@ pub struct Emb {
 pub struct Decoder {
     /// Token embedding, which is also the output map.
     pub table: ParameterId,
-    /// Its blocks.
+    /// The transformer blocks.
     pub blocks: Vec<Block>,
     norm: Norm,
 }
@@ -43,7 +43,7 @@ pub struct Decoder {
 /// The network of the benchmark.
 ///
 /// # Errors
-/// Names that are there already, or a failure of libtorch.
+/// Duplicate parameter names, or a failure of libtorch.
 pub fn cnn(parameters: &mut Parameters) -> Result<Cnn, PrivateError> {
     let mut convolution = |name: &str, inputs: i64, outputs: i64, kernel: i64, geometry| {
         let init = Init::Uniform(1.0 / ((inputs * kernel * kernel) as f64).sqrt());
@@ -64,7 +64,7 @@ pub fn cnn(parameters: &mut Parameters) -> Result<Cnn, PrivateError> {
 /// Layers of these widths, inputs first and classes last; the benchmark's are 784, 1024, 1024, 10.
 ///
 /// # Errors
-/// Names that are there already, or a failure of libtorch.
+/// Duplicate parameter names, or a failure of libtorch.
 pub fn mlp(parameters: &mut Parameters, widths: &[i64]) -> Result<Mlp, PrivateError> {
     let layer = |(i, pair): (usize, &[i64])| match *pair {
         [inputs, outputs] => {
@@ -79,7 +79,7 @@ pub fn mlp(parameters: &mut Parameters, widths: &[i64]) -> Result<Mlp, PrivateEr
 /// 512 and ten classes.
 ///
 /// # Errors
-/// Names that are there already, or a failure of libtorch.
+/// Duplicate parameter names, or a failure of libtorch.
 pub fn emb(
     parameters: &mut Parameters,
     tokens: i64,
@@ -96,7 +96,7 @@ pub fn emb(
     Ok(Emb { table, norms: [first, second], linear: [up, down, head] })
 }
 
-/// `tokens` vectors and `blocks` blocks.
+/// Builds a decoder with a vocabulary of `tokens` and `blocks` blocks.
 ///
 /// # Errors
 /// As [`Block::new`].
@@ -172,7 +172,7 @@ impl Decoder {
         tape.linear(&value, self.table, None)
     }
 
-    /// Tokens `[B, T]` to logits of what follows them, `[B, tokens]`.
+    /// Tokens `[B, T]` to next-token logits, `[B, tokens]`.
     ///
     /// # Errors
     /// As [`logits`](Self::logits).

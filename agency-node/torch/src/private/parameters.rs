@@ -1,8 +1,7 @@
 //! Named parameters of a network, frozen or trainable, and their flat order.
 //!
-//! They never carry `requires_grad`: gradients come from the [`Tape`](super::Tape). Knows nothing
-//! of layers; initial values are a public function of a seed and come from no random generator of
-//! libtorch.
+//! They never carry `requires_grad`: gradients come from the [`Tape`](super::Tape). Initial values are a public
+//! function of a seed and come from no random generator of libtorch.
 
 use tch::{Device, Kind, Tensor};
 
@@ -28,7 +27,7 @@ struct Entry {
     name: String,
     value: Tensor,
     trainable: bool,
-    /// What its part of the flat vector is the difference from.
+    /// The base value, if the flat vector stores this parameter as a difference.
     origin: Option<Tensor>,
 }
 
@@ -38,7 +37,7 @@ struct Entry {
 pub struct Parameters {
     entries: Vec<Entry>,
     kind: Kind,
-    /// What linear maps compute their products in.
+    /// The data type of matrix products in linear layers.
     products: Kind,
     device: Device,
     seed: u64,
@@ -46,20 +45,18 @@ pub struct Parameters {
 }
 
 impl Parameters {
-    /// No parameters yet. `kind` is what the network computes in ([`Kind::Float`]; [`Kind::Double`]
-    /// for oracles), `seed` what [`Init::Uniform`] depends on.
+    /// Creates an empty store. `kind` is the network's data type ([`Kind::Float`], or [`Kind::Double`] for oracles),
+    /// and `seed` seeds [`Init::Uniform`].
     pub fn new(kind: Kind, seed: u64) -> Self {
         Self { entries: Vec::new(), kind, products: kind, device: Device::Cpu, seed, blank: false }
     }
 
-    /// Those that are added from now on lie on this device, and linear maps compute their products in this
-    /// kind, all else in the network's.
+    /// Sets the device of parameters that are added later, and the data type of matrix products in linear layers.
     pub fn computed(self, device: Device, products: Kind) -> Self {
         Self { device, products, ..self }
     }
 
-    /// As [`Parameters::new`], all zero whatever [`Init`] says: for values that are set before they are
-    /// used, such as those of a file.
+    /// As [`Parameters::new`], but ignores [`Init`] and starts with zeros, for values that are loaded before use.
     pub fn blank(kind: Kind) -> Self {
         Self { blank: true, ..Self::new(kind, 0) }
     }
@@ -67,7 +64,7 @@ impl Parameters {
     /// Adds a trainable parameter.
     ///
     /// # Errors
-    /// A name that is there already, a size that is not positive, or a failure of libtorch.
+    /// A duplicate name, a size that is not positive, or a failure of libtorch.
     pub fn add(
         &mut self,
         name: &str,
@@ -127,7 +124,7 @@ impl Parameters {
         Ok(())
     }
 
-    /// As [`Parameters::set`], without a copy: for values that nobody writes to.
+    /// As [`Parameters::set`], without a copy: for read-only values.
     ///
     /// # Errors
     /// Another shape or kind, or a failure of libtorch.
@@ -135,13 +132,13 @@ impl Parameters {
         let kinds = [self.kind, self.products];
         let entry = self.entries.get_mut(id.0).ok_or_else(unknown)?;
         if entry.value.size() != value.size() || !kinds.contains(&value.kind()) {
-            return Err(PrivateError::Network(format!("{} is of another shape", entry.name)));
+            return Err(PrivateError::Network(format!("{} has the wrong shape or data type", entry.name)));
         }
         entry.value = value.f_detach()?;
         Ok(())
     }
 
-    /// Lets a parameter begin there: its part of the flat vector is the difference from that.
+    /// Initialises a parameter from `origin`. The flat vector then stores its difference from `origin`.
     ///
     /// # Errors
     /// Another shape or kind, or a failure of libtorch.
@@ -152,14 +149,14 @@ impl Parameters {
     ) -> Result<(), PrivateError> {
         self.share(id, origin)?;
         let entry = self.entries.get_mut(id.0).ok_or_else(unknown)?;
-        // Steps change a parameter in place, and others share where it began.
+        // Copy the tensor, because steps update it in place and other trainers share the origin.
         let own = entry.value.f_add_scalar(0.0)?;
         entry.origin = Some(std::mem::replace(&mut entry.value, own));
         Ok(())
     }
 
-    /// Keeps a linear map that nobody trains in the kind of its products: they are the same to the last bit, and it takes half
-    /// of the memory.
+    /// Stores a frozen weight in the data type of matrix products. Results are bit-identical, and bfloat16 halves its
+    /// memory.
     ///
     /// # Errors
     /// A failure of libtorch.
@@ -170,7 +167,7 @@ impl Parameters {
         Ok(())
     }
 
-    /// Adds a factor times these to the trainable parameters, in their order.
+    /// Adds `factor` times `changes` to the trainable parameters, in their order.
     ///
     /// # Errors
     /// Other shapes, or a failure of libtorch.
@@ -187,7 +184,7 @@ impl Parameters {
         Ok(())
     }
 
-    /// The same tensors once more, for another thread.
+    /// Returns a shallow copy that shares the tensors, for another thread.
     pub(crate) fn shared(&self) -> Self {
         let share = |entry: &Entry| Entry {
             name: entry.name.clone(),
@@ -198,8 +195,8 @@ impl Parameters {
         Self { entries: self.entries.iter().map(share).collect(), ..*self }
     }
 
-    /// As they are, but with every trainable value moved a little, so that none is zero by construction:
-    /// for a trial of this machine.
+    /// Returns a copy whose trainable values are slightly perturbed, so that none is zero by construction. The
+    /// independence probe uses it.
     pub(crate) fn off_zero(&self) -> Result<Self, PrivateError> {
         let mut moved = self.shared();
         let mut flat = moved.flat()?;
@@ -266,7 +263,7 @@ impl Parameters {
     pub fn set_flat(&mut self, flat: &[f32]) -> Result<(), PrivateError> {
         if flat.len() != self.dimension() {
             let (found, expected) = (flat.len(), self.dimension());
-            let message = format!("{found} parameters given, this network has {expected}");
+            let message = format!("{found} parameters given, but this network has {expected}");
             return Err(PrivateError::Network(message));
         }
         let (kind, device, mut rest) = (self.kind, self.device, flat);
@@ -284,17 +281,17 @@ impl Parameters {
         Ok(())
     }
 
-    /// What the network computes in.
+    /// The network's data type.
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// What its linear maps compute their products in.
+    /// The data type of matrix products in linear layers.
     pub fn products(&self) -> Kind {
         self.products
     }
 
-    /// Where it is computed.
+    /// The device that holds the parameters.
     pub fn device(&self) -> Device {
         self.device
     }

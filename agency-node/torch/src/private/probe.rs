@@ -1,8 +1,9 @@
-//! Does this machine treat the rows of a microbatch alike, for a given network?
+//! The independence probe, which tests whether this machine computes a microbatch's rows independently for a given
+//! network.
 //!
-//! Sensitivity counts on a unit's gradient having the same bits whoever else is in the microbatch,
-//! and in every slot of it. libtorch promises neither. Its kernels choose their path by shapes and
-//! the processor and not by values, so a few rows tried in several places tell for all.
+//! The sensitivity bound requires a unit's gradient to be bit-identical among any other rows and at any position.
+//! libtorch guarantees neither. Its kernels choose code paths by shape and processor, not by value, so a few rows at
+//! several positions are representative.
 
 use tch::{Kind, Tensor};
 
@@ -11,23 +12,22 @@ use super::ops::Form;
 use super::sums::Sums;
 use super::{Network, Parameters, PrivateError};
 
-/// Slots that are tried, spread over the microbatch.
+/// Number of positions tested, evenly spaced over the microbatch.
 const TRIED: usize = 5;
 
-/// What [`independence`] found.
+/// The result of [`independence`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Independence {
-    /// A row's bits do not depend on what the other rows hold. Without it no network may be
-    /// trained privately.
+    /// Whether a row's result is bit-identical regardless of the other rows. Private training requires this.
     pub of_company: bool,
-    /// A row's bits do not depend on its slot either. Without it slots must be assigned by the
-    /// unit's own identity, so that a unit that joins moves no other.
+    /// Whether a row's result is also independent of its slot. If not, slots must be assigned by unit identity, so that
+    /// adding a unit moves no other.
     pub of_place: bool,
 }
 
-/// Compares, bit for bit, what the gradient of a row is made of, and its norm: among other rows and among copies
-/// of itself, in the same and in other slots of a microbatch. `inputs` are rows like those of the
-/// training, at least two and unlike each other; they are repeated to `microbatch` rows.
+/// Compares the factors and the norm of a row's gradient bit for bit: among other rows, among copies of itself, and at
+/// different positions. `inputs` must hold at least two distinct rows of the training shape, which are repeated to fill
+/// `microbatch` rows.
 ///
 /// # Errors
 /// Fewer rows, inputs that do not fit, or a failure of libtorch.
@@ -48,7 +48,7 @@ pub fn independence(
             inputs.iter().map(|input| input.f_index_select(0, &order)).collect();
         let picked = picked?;
         let mut all = flattened(row_forms(network, parameters, &picked, microbatch)?)?;
-        // What a row's clip factor is made of.
+        // Also compare the norms, which determine the clip factors.
         let mut norms = Vec::with_capacity(microbatch);
         let mut gradients = gradients(network, parameters, &picked, microbatch)?;
         gradients.add_to(&mut Sums::zeros(parameters), |_, squared| {
@@ -73,7 +73,7 @@ pub fn independence(
     Ok(found)
 }
 
-/// What every gradient is made of, one tensor `[rows, n]` for each side of each form.
+/// Flattens each factor of each gradient to `[rows, n]`.
 fn flattened(forms: Vec<(super::ParameterId, Form)>) -> Result<Vec<Tensor>, PrivateError> {
     let mut all = Vec::new();
     for (_, form) in forms {
@@ -88,7 +88,7 @@ fn flattened(forms: Vec<(super::ParameterId, Form)>) -> Result<Vec<Tensor>, Priv
     Ok(all)
 }
 
-/// Compared as integers: no tolerance, and NaN is not an excuse.
+/// Compares bit patterns, so there is no tolerance and NaNs are compared too.
 fn same_bits(a: &Tensor, b: &Tensor) -> Result<bool, PrivateError> {
     let kind = if a.kind() == Kind::Double { Kind::Int64 } else { Kind::Int };
     let bits = |t: &Tensor| t.f_contiguous()?.f_view_dtype(kind);

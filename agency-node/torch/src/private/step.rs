@@ -1,13 +1,13 @@
 //! One step: the sum of the units' gradients over any number of rows, clipped or not.
 //!
-//! Memory depends on the microbatch and not on the number of rows. Two ways to a clipped sum, chosen by what a unit is:
+//! Memory depends on the microbatch and not on the number of rows. The privacy unit selects one of two methods:
 //!
 //! * **Units are rows**: one backward pass for all units of a microbatch, which has one fixed shape. That neither the
 //!   other rows nor its place among them change a row's bits is a property of the machine's kernels, which
-//!   [`independence`](super::independence) tries.
-//! * **Units are persons**: each person's gradient by itself, in microbatches of that person's rows
-//!   alone, so that no other person is ever in the same tensor. It is one ordinary backward pass and
-//!   costs what training without privacy costs.
+//!   [`independence`](super::independence) tests.
+//! * **Units are persons**: each person's gradient by itself, in microbatches of that person's rows alone, so that no
+//!   other person is ever in the same tensor. It is one ordinary backward pass and costs what training without privacy
+//!   costs.
 
 use std::ops::Range;
 
@@ -26,7 +26,7 @@ use crate::workers::{fold, total};
 /// `microbatch` rows computed at a time. Exact zeros for no rows. Persons need a network in f32.
 ///
 /// # Errors
-/// An empty microbatch, a network put together wrongly, or a failure of libtorch.
+/// An empty microbatch, an invalid network, or a failure of libtorch.
 pub fn clipped_sum(
     network: &dyn Network,
     parameters: &Parameters,
@@ -35,7 +35,7 @@ pub fn clipped_sum(
     microbatch: usize,
 ) -> Result<ClippedSum, PrivateError> {
     if microbatch == 0 {
-        return Err(PrivateError::Examples("microbatches without a row".into()));
+        return Err(PrivateError::Examples("the microbatch size is zero".into()));
     }
     let sums = if inputs.units().is_some() { by_person } else { by_row };
     let parts = sums(network, parameters, inputs, Weighting::Clip(clip_norm), microbatch)?;
@@ -45,8 +45,8 @@ pub fn clipped_sum(
     Ok(ClippedSum { sum, non_finite, within })
 }
 
-/// The sums of each thread, where each row is a unit. Every microbatch has the same shape, filled up with rows that count
-/// nothing, so that no kernel sees how many were drawn.
+/// Returns each thread's sum with per-row clipping. Every microbatch is padded to the same shape, so that no kernel
+/// depends on the sample size.
 fn by_row(
     network: &dyn Network,
     parameters: &Parameters,
@@ -61,8 +61,7 @@ fn by_row(
         let real = rows.min(inputs.len() - start);
         let tensors = inputs.tensors(start, start + real, rows, parameters.device())?;
         gradients(network, parameters, &tensors, rows)?.add_to(sums, |row, squared| {
-            // What fills up is no record, whatever it loses. Where parameters are not finite, nothing times
-            // them still is not, and that must not be added either.
+            // Skip padding rows. With non-finite parameters their gradients are not zero, and they must not be added.
             if row >= real {
                 return None;
             }
@@ -81,7 +80,7 @@ fn by_row(
     Ok(parts.into_iter().map(part).collect())
 }
 
-/// The same where each unit is a person, whose gradient is computed apart from everybody else's and summed in f64.
+/// Returns each thread's sum with per-person clipping. Each person's gradient is computed separately and summed in f64.
 ///
 /// The sum over units has one term a unit, each rounded once from a gradient that depends on that
 /// unit alone, so `tributary_training::numerics::float_error` bounds it.
@@ -93,7 +92,7 @@ fn by_person(
     microbatch: usize,
 ) -> Result<Vec<ClippedSum>, PrivateError> {
     let dimension = parameters.dimension();
-    // What summing so many squares in f64 may lose.
+    // Allow for the rounding error of summing `dimension` squares in f64.
     let rounding = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
     let mut end = 0;
     let person = |length: &usize| {
@@ -127,7 +126,7 @@ fn by_person(
     Ok(parts.into_iter().map(|(_, sum, _)| sum).collect())
 }
 
-/// Calls `with` with every parameter's part of the gradient of some rows, and where it begins in the flat vector.
+/// Computes the gradient of `rows`, and calls `with` with each parameter's flat offset and gradient values.
 pub(crate) fn read_gradient(
     network: &dyn Network,
     parameters: &Parameters,
@@ -195,7 +194,7 @@ mod tests {
     #[test]
     fn the_float_bound_is_what_every_plan_allows_for() {
         assert!(float_error(10_000) < 1e-7 && float_error(1) > 0.0);
-        // A node asks for the sum of a group at a time, and its bound counts on no more for each.
+        // A node sums one group per call, and its error bound must cover that of the call.
         assert!(float_error(GROUP) <= table_float_error(GROUP));
     }
 }

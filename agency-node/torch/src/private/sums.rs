@@ -24,7 +24,7 @@ impl Sums {
         Self { values: vec![0.0; end], places }
     }
 
-    /// A parameter's part; nothing for one that is not trained.
+    /// Returns a parameter's slice, which is empty if the parameter is frozen.
     pub(crate) fn of(&mut self, id: ParameterId) -> &mut [f64] {
         let place = self.places.get(&id).cloned().unwrap_or_default();
         self.values.get_mut(place).unwrap_or_default()

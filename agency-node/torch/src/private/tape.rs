@@ -1,7 +1,7 @@
-//! The tape: operations with parameters, and what they saw.
+//! The tape, which records operations that have parameters, with their inputs.
 //!
 //! Layers and networks are written against the methods here and in [`super::nn`]; operations
-//! without parameters are plain tensor operations. Knows nothing of norms or units.
+//! without parameters are plain tensor operations. This module is independent of norms and privacy units.
 
 use tch::Tensor;
 
@@ -9,7 +9,7 @@ use super::ops::{Op, affine, conv, convolution, embedding, linear};
 use super::{ParameterId, Parameters, PrivateError};
 use crate::kept::Kept;
 
-/// A network as private training sees it.
+/// The interface that private training requires of a network.
 pub trait Network: Sync {
     /// The loss of each row, `[B]`, without any mean or sum over rows. The values of a row must
     /// depend on that row of the inputs alone.
@@ -24,7 +24,7 @@ pub trait Network: Sync {
     }
 }
 
-/// What a forward pass is for.
+/// The purpose of a forward pass.
 enum Mode {
     /// Values only.
     Plain,
@@ -34,7 +34,7 @@ enum Mode {
     Recording,
 }
 
-/// A recorded operation: what it was, what it saw, and its pre-activation.
+/// A recorded operation with its parameters, input and pre-activation.
 pub(crate) struct Record {
     pub(crate) op: Op,
     pub(crate) weight: Option<ParameterId>,
@@ -57,7 +57,7 @@ impl<'a> Tape<'a> {
         Self { parameters, rows: 0, mode: Mode::Plain, records: Vec::new() }
     }
 
-    /// A pass whose ordinary gradients by the trainable parameters are wanted.
+    /// A pass for ordinary gradients with respect to the trainable parameters.
     pub(crate) fn differentiable(parameters: &'a Parameters) -> Result<Self, PrivateError> {
         let leaf = |(id, _, value): (ParameterId, &str, &Tensor)| {
             let leaf = value.f_detach()?;
@@ -106,7 +106,7 @@ impl<'a> Tape<'a> {
     ) -> Result<Tensor, PrivateError> {
         let (w, b) = (self.value(weight)?, self.optional(bias)?);
         if matches!(self.mode, Mode::Recording) && !input.requires_grad() {
-            // Nothing flows back below: the unfolded input serves forward pass and gradient.
+            // No input gradient is needed, so one unfolded input serves both the forward pass and the weight gradient.
             let unfolded = conv::unfold(input, &w.size(), geometry)?;
             let output = conv::forward_unfolded(&unfolded, &w, b.as_ref())?;
             self.record(Op::Linear, &unfolded, &output, Some(weight), bias)?;
@@ -185,7 +185,8 @@ impl<'a> Tape<'a> {
         Ok(output)
     }
 
-    /// `x w + b`, number by number over the last dimension; scale and shift have as many numbers, in any shape.
+    /// Computes `x w + b` elementwise over the last dimension. Scale and shift may have any shape with that many
+    /// values.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.
@@ -208,7 +209,7 @@ impl<'a> Tape<'a> {
         Ok(output)
     }
 
-    /// A parameter for each of `rows` rows: `[rows, ..]`.
+    /// Broadcasts a parameter to `[rows, ..]`.
     ///
     /// # Errors
     /// A failure of libtorch.
@@ -220,7 +221,7 @@ impl<'a> Tape<'a> {
         Ok(output)
     }
 
-    /// What was recorded, in the order of the pass.
+    /// Returns the recorded operations in execution order.
     pub(crate) fn into_records(self) -> Vec<Record> {
         self.records
     }

@@ -1,4 +1,4 @@
-//! A table as trees read it: of each cell the number of its bin, which are those of federated trees.
+//! Binned features for the baseline trees. The bins are the same as those of federated trees.
 
 use std::ops::Range;
 
@@ -11,9 +11,9 @@ use crate::local::Source;
 /// A column of the table.
 #[derive(Debug)]
 pub(super) struct Column {
-    /// Number of values of a category, 0 for numbers.
+    /// Number of categories, or 0 for a numeric column.
     values: u32,
-    /// Its bins among those of all columns. The last one is for missing cells, and for values that the job does not list.
+    /// The column's range among the bins of all columns. The last bin holds missing and unlisted values.
     pub(super) bins: Range<usize>,
 }
 
@@ -36,20 +36,20 @@ pub(super) fn columns(data: &DataSpec) -> Vec<Column> {
 }
 
 impl Column {
-    /// Whether its bins have an order, but for the last one.
+    /// Whether the bins are ordered, apart from the missing-value bin.
     pub(super) fn is_ordered(&self) -> bool {
         self.values == 0
     }
 }
 
 impl Bins {
-    /// Those of all records.
+    /// Bins all records of `sources`.
     pub(super) fn of(columns: &[Column], sources: &[Source<'_>]) -> Self {
         let mut cells = Vec::new();
         for Source { dataset, rows } in sources {
             let table = dataset.columns();
             for row in *rows {
-                // Of the longest lists the last values are taken for one another.
+                // Categories beyond the range of `u16` share one bin.
                 let code = |(at, column): (usize, &Column)| {
                     u16::try_from(bin(column.values, table.cell(*row, at))).unwrap_or(u16::MAX)
                 };

@@ -1,8 +1,8 @@
-//! Gradient-boosted trees on records at hand: what many would train on a table that lies in one place.
+//! Centralised gradient-boosted trees, the usual baseline for tabular data.
 //!
-//! For comparisons only: splits follow from the records themselves, so that nothing of it may leave an agency. The
-//! method is that of Chen and Guestrin 2016, "XGBoost", over histograms, with a part of the records for each tree
-//! (Friedman 2002, "Stochastic gradient boosting"). Deterministic for a seed.
+//! These models are for comparison only. Their splits depend directly on the records, so no part of them may leave an
+//! agency. The method is histogram-based XGBoost (Chen and Guestrin 2016) with row subsampling per tree (Friedman 2002,
+//! "Stochastic gradient boosting"). Training is deterministic for a given seed.
 
 mod columns;
 mod target;
@@ -22,31 +22,32 @@ pub use target::Target;
 use tree::{Grown, Tree};
 use tributary_data::dataset::Dataset;
 
-/// Most trees for each output.
+/// Maximum number of trees per output.
 const MOST_TREES: usize = 1000;
-/// How trees are grown where there is one output.
+/// Hyperparameters for models with one output.
 const ONE: Pace = Pace { rate: 0.1, patience: 20, records: 32_768 };
-/// Where there are several, each with its own trees, which would take as many times longer. It costs little quality.
+/// Hyperparameters for models with several outputs. Each output has its own trees, so these trade a little quality for
+/// speed.
 const SEVERAL: Pace = Pace { rate: 0.3, patience: 10, records: 16_384 };
-/// Wider tables, such as pictures, would take long and gain little.
+/// Maximum number of features. Wider tables, such as images, train slowly and gain little from trees.
 const MOST_COLUMNS: usize = 256;
 
-/// How trees are grown.
+/// Hyperparameters of boosting.
 struct Pace {
-    /// What a tree's answer counts.
+    /// Learning rate, which scales the leaf values.
     rate: f64,
-    /// Trees for each output without a better loss on the records set aside before training stops.
+    /// Number of rounds without a lower validation loss after which training stops.
     patience: usize,
-    /// Records of a tree, about.
+    /// Expected number of records sampled per tree.
     records: usize,
 }
 
-/// What is learned of records.
+/// The source of the training targets.
 #[derive(Debug)]
 enum Labels {
-    /// What their column says.
+    /// The values of the label column.
     Own,
-    /// Times to an event, with their baseline.
+    /// Survival times, with their baseline hazard.
     Times(Times, Vec<f32>),
 }
 
@@ -58,16 +59,16 @@ pub struct BoostedTrees {
     columns: Vec<Column>,
     /// Scores before the first tree, one for each output.
     base: Vec<f32>,
-    /// Of the outputs in turn.
+    /// The trees, cycling through the outputs.
     trees: Vec<Tree>,
-    /// Mean loss on the records set aside.
+    /// Mean validation loss.
     loss: f64,
 }
 
 impl BoostedTrees {
-    /// Trains on the `fitted` records until the loss on those set `aside` no longer falls, and keeps the trees up to its
-    /// least. `intervals` are the ends by which times to an event are told apart. `None` where trees are not what one would
-    /// take: for texts and pictures, for a [`Target`] that they do not learn, and without a record on either side.
+    /// Trains on `training` with early stopping on `validation`, and keeps the trees up to the lowest validation loss.
+    /// `intervals` holds the interval ends for survival times. Returns `None` for texts, images, an unsupported
+    /// [`Target`], or an empty training or validation set.
     pub fn fit(
         (spec, intervals): (&DataSpec, &[f64]),
         fitted: &[Source<'_>],
@@ -123,7 +124,7 @@ impl BoostedTrees {
         }
         model.trees.truncate(best * outputs);
         if let Labels::Times(..) = model.learned {
-            // Not the deviance of a count, but what other models of such times lose.
+            // Report the same loss as other survival models, not the Poisson deviance.
             let rows = aside.iter().map(|source| model.events(source.dataset, source.rows));
             let all: Vec<Evaluation> = rows.collect();
             let lost = all.iter().map(|own| own.log_loss.unwrap_or(0.0) * own.records as f64);
@@ -132,12 +133,12 @@ impl BoostedTrees {
         Some(model)
     }
 
-    /// Mean loss on the records that were set aside: that of [`Evaluation::log_loss`].
+    /// Returns the mean validation loss, defined as [`Evaluation::log_loss`].
     pub fn loss(&self) -> f64 {
         self.loss
     }
 
-    /// How good it is on these records.
+    /// Evaluates the model on the given rows.
     pub fn evaluate(&self, dataset: &Dataset, rows: &[u32]) -> Evaluation {
         if let Labels::Times(..) = self.learned {
             return self.events(dataset, rows);
@@ -157,7 +158,7 @@ impl BoostedTrees {
         }
     }
 
-    /// The same of times to an event.
+    /// Evaluates a survival model on the given rows.
     fn events(&self, dataset: &Dataset, rows: &[u32]) -> Evaluation {
         let Labels::Times(times, baseline) = &self.learned else { return Evaluation::default() };
         let outputs = self.scores(&[Source { dataset, rows }], &vec![0.0; rows.len()]);
@@ -180,7 +181,7 @@ impl BoostedTrees {
 }
 
 impl Labels {
-    /// The labels of records, as a [`Target`] has them.
+    /// Returns the records' labels in the encoding of [`Target`].
     fn of(&self, sources: &[Source<'_>]) -> Vec<f32> {
         match self {
             Self::Own => labels(sources),
@@ -190,8 +191,8 @@ impl Labels {
         }
     }
 
-    /// What is added to each record's scores: of counts the logarithm of its exposure, of times to an event that of how many
-    /// the baseline expects.
+    /// Returns each record's score offset: the log exposure for counts, or the log of the expected baseline events for
+    /// survival times.
     fn offsets(&self, sources: &[Source<'_>]) -> Vec<f32> {
         let exposures = |Source { dataset, rows }: &Source<'_>| match dataset.exposures(rows) {
             Some(all) => all.into_iter().map(|exposure| exposure.ln() as f32).collect(),

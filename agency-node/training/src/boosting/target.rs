@@ -1,6 +1,6 @@
-//! What boosted trees learn: for each kind of label its scores, their gradients and the loss.
+//! Objectives of the baseline trees: the scores, gradients and loss for each type of label.
 //!
-//! A further kind is a variant here, and a line in each function.
+//! To add a type, add a variant and handle it in each function.
 
 use tributary_job::spec::{DataSpec, LabelValues};
 
@@ -9,7 +9,7 @@ use tributary_job::model::label_scale::deviance;
 use crate::numerics::softmax::{class, softmax};
 use crate::scoring::metrics;
 
-/// Least curvature of a record, so that no leaf divides by nothing.
+/// Lower bound on a record's second derivative, which prevents division by zero in a leaf.
 const LEAST_CURVATURE: f32 = 1e-6;
 
 /// A kind of label.
@@ -17,16 +17,16 @@ const LEAST_CURVATURE: f32 = 1e-6;
 pub enum Target {
     /// One of two values; the score is a logit.
     Binary,
-    /// One of so many classes, each with a score whose softmax is its probability.
+    /// One of the given number of classes, each with a score whose softmax is its probability.
     Classes(usize),
-    /// A number; the score is the answer.
+    /// A number; the score is the prediction.
     Number,
-    /// A count, or a time to an event, which comes once; the score is the logarithm of what is to be expected.
+    /// A count, or a survival time treated as a count of at most one. The score is the log of the expected count.
     Count,
 }
 
 impl Target {
-    /// That of a job's data; `None` for texts and numbers without a label.
+    /// Returns the target of a job's data, or `None` for texts and unlabelled data.
     pub fn of(spec: &DataSpec) -> Option<Self> {
         match &spec.label.values {
             _ if spec.text.is_some() => None,
@@ -39,7 +39,7 @@ impl Target {
         }
     }
 
-    /// Scores of a record.
+    /// Number of scores per record.
     pub(super) fn outputs(self) -> usize {
         match self {
             Self::Classes(count) => count,
@@ -47,8 +47,8 @@ impl Target {
         }
     }
 
-    /// The scores that fit all records alike; half a record more of each label keeps them finite. Counts are those of so much
-    /// `exposure` in all.
+    /// Returns the best constant scores. A pseudo-count of 0.5 per label keeps them finite. `exposure` is the total
+    /// exposure of a count target.
     pub(super) fn base(self, labels: &[f32], exposure: f64) -> Vec<f32> {
         let sum = || labels.iter().copied().map(f64::from).sum::<f64>();
         let count = |label: f32| labels.iter().filter(|own| **own == label).count() as f64 + 0.5;
@@ -62,7 +62,7 @@ impl Target {
         }
     }
 
-    /// What the scores stand for: probabilities, numbers or counts.
+    /// Applies the inverse link, which turns scores into probabilities, numbers or counts.
     pub(super) fn means(self, scores: &[f32], out: &mut Vec<f32>) {
         out.clear();
         out.extend_from_slice(scores);
@@ -74,8 +74,9 @@ impl Target {
         }
     }
 
-    /// First and second derivative of each record's loss by one of its scores. The second of several classes is twice
-    /// that of Friedman 2001, as XGBoost has it, because all their trees come at the same time.
+    /// Computes the first and second derivative of each record's loss with respect to the score `output`. As in
+    /// XGBoost, the multiclass second derivative is twice that of Friedman 2001, because the trees of all classes are
+    /// added at once.
     pub(super) fn gradients(
         self,
         means: &[f32],
@@ -99,7 +100,8 @@ impl Target {
         }));
     }
 
-    /// Mean loss: in nats, of numbers the squared error, of counts Poisson's deviance. `None` without records.
+    /// Returns the mean loss: cross-entropy in nats, squared error for numbers, or Poisson deviance for counts. Returns
+    /// `None` without records.
     pub(super) fn loss(self, means: &[f32], labels: &[f32]) -> Option<f64> {
         match self {
             Self::Binary => metrics::log_loss(means, labels),

@@ -1,4 +1,4 @@
-//! Boosted trees of comparisons: what they learn of made-up tables.
+//! Tests of the baseline boosted trees on synthetic tables.
 
 use std::fmt::Write as _;
 
@@ -6,8 +6,8 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues, Transfo
 
 use super::*;
 
-/// Records of a number, which may be missing, and a kind of thing. The label follows from both: no line through the number
-/// parts it.
+/// Returns a table with a nullable numeric feature and a categorical one. The label depends on both, and is not
+/// linearly separable in the number.
 fn table(classes: bool) -> (DataSpec, Dataset) {
     let x = FeatureSpec::numeric("x", 0.0, 10.0, Transform::Identity);
     let values = ["a", "b", "c", "d"].map(str::to_owned).to_vec();
@@ -55,7 +55,7 @@ fn sets_of_values_ranges_and_missing_cells_are_learned() {
 fn times_to_an_event_are_learned_as_other_models_of_them_are_measured() {
     let x = vec![FeatureSpec::numeric("x", 0.0, 100.0, Transform::Identity)];
     let spec = DataSpec::new(LabelSpec::time_to_event("y", "1", "0", "days"), x);
-    // Where x is in the middle the event comes four times as often. Ten days are watched.
+    // The event rate is four times higher for mid-range x. Follow-up lasts ten days.
     let part = |row: u32, step: f64| (f64::from(row) * step).fract();
     let row = |row: u32| {
         let x = 100.0 * part(row, 0.618_034);
@@ -69,7 +69,7 @@ fn times_to_an_event_are_learned_as_other_models_of_them_are_measured() {
     let [fitted, aside] = [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
     let model = BoostedTrees::fit((&spec, &[2.0, 5.0, 10.0]), &fitted, &aside, 7).unwrap();
     let found = model.evaluate(&dataset, &parts[2]);
-    // Who is in the middle is told apart from the others; among themselves all are alike.
+    // The model can separate mid-range records from the others, but cannot rank within either group.
     assert!((0.6..0.7).contains(&found.auc.unwrap()), "{found:?}");
     assert!(found.accuracy.unwrap() > 0.6 && found.errors.is_none(), "{found:?}");
     let on_aside = model.evaluate(&dataset, &parts[1]).log_loss.unwrap();
@@ -83,7 +83,7 @@ fn chance_is_not_learned() {
         LabelSpec::binary("y", "1", "0"),
         vec![FeatureSpec::numeric("x", 0.0, 1.0, Transform::Identity)],
     );
-    // The golden ratio's multiples and those of the square root of 2 know nothing of each other.
+    // Multiples of the golden ratio and of the square root of 2 give uncorrelated sequences.
     let part = |row: u32, step: f64| (f64::from(row) * step).fract();
     let row = |row| format!("{},{}\n", part(row, 0.618_034), u8::from(part(row, 0.414_214) < 0.3));
     let text = (0..2000).map(row).collect::<String>();

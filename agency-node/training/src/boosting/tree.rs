@@ -1,33 +1,33 @@
-//! One tree: grown from the gradients of records, and what it adds to their scores.
+//! A single regression tree, grown from per-record gradients.
 
 use super::columns::{Bins, Column};
 
 /// Levels of splits.
 const DEPTH: usize = 5;
-/// Added to the second derivatives of a leaf.
+/// L2 regularisation, added to a leaf's sum of second derivatives.
 const LAMBDA: f64 = 5.0;
-/// Least second derivatives of a leaf.
+/// Minimum sum of second derivatives in a leaf.
 const LEAST: f64 = 1.0;
-/// Added besides where sets of values are chosen freely, which fits chance more easily than a threshold does.
+/// Extra regularisation for categorical splits, which overfit more easily than thresholds do.
 const SMOOTH: f64 = 10.0;
-/// Below this the second derivatives of a bin are what rounding has left.
+/// A bin's sum of second derivatives below this value is treated as rounding error.
 const NOTHING: f64 = 1e-7;
 
 /// Sums of first and second derivatives.
 type Sums = [f64; 2];
 
-/// What a tree is grown from.
+/// The inputs for growing a tree.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Grown<'a> {
     pub(super) columns: &'a [Column],
     pub(super) bins: &'a Bins,
     /// First and second derivative of each record's loss.
     pub(super) gradients: &'a [[f32; 2]],
-    /// What a tree's answer counts.
+    /// Learning rate, which scales the leaf values.
     pub(super) rate: f64,
 }
 
-/// A tree, or a part of one.
+/// A tree or subtree.
 #[derive(Debug)]
 pub(super) enum Tree {
     Leaf(f32),
@@ -40,12 +40,12 @@ pub(super) enum Tree {
 }
 
 impl Tree {
-    /// A tree for these records, whose order changes.
+    /// Grows a tree on `records`, and reorders them.
     pub(super) fn grow(from: Grown<'_>, records: &mut [u32]) -> Self {
         from.tree(records, from.sums(records), DEPTH)
     }
 
-    /// Adds its answers to one of the scores that each record has.
+    /// Adds the tree's prediction to each record's score `output`.
     pub(super) fn add(&self, bins: &Bins, scores: &mut [f32], (output, outputs): (usize, usize)) {
         for (row, scores) in scores.chunks_exact_mut(outputs).enumerate() {
             let (mut part, row) = (self, bins.row(row));
@@ -75,7 +75,7 @@ impl Grown<'_> {
             }
         }
         let (ones, others) = records.split_at_mut(count);
-        // The larger part's sums are what the smaller one leaves.
+        // The larger child's histogram is the parent's minus the smaller child's.
         let is_smaller = ones.len() < others.len();
         let smaller = self.sums(if is_smaller { ones } else { others });
         let less = |(sum, less): (&Sums, &Sums)| match sum[1] - less[1] {
@@ -88,7 +88,7 @@ impl Grown<'_> {
         Tree::Split { column, first, children: Box::new(children) }
     }
 
-    /// By the bins of all columns.
+    /// Returns the gradient histogram of `records` over the bins of all columns.
     fn sums(self, records: &[u32]) -> Vec<Sums> {
         let starts: Vec<usize> = self.columns.iter().map(|column| column.bins.start).collect();
         let mut sums = vec![[0.0; 2]; self.columns.last().map_or(0, |column| column.bins.end)];
@@ -103,21 +103,22 @@ impl Grown<'_> {
         sums
     }
 
-    /// The column and the bins of its first part of the split that lowers the loss most, if one does.
+    /// Returns the split that reduces the loss most, if any: its column, and for each bin whether it goes to the first
+    /// child.
     fn best_split(self, sums: &[Sums]) -> Option<(usize, Vec<bool>)> {
         let (mut best, mut found) = (0.0, None);
         for (at, column) in self.columns.iter().enumerate() {
             let (sums, ordered) = (&sums[column.bins.clone()], column.is_ordered());
             let (all, mean) = (total(sums), |bin: &usize| sums[*bin][0] / (sums[*bin][1] + SMOOTH));
-            // Two listed values leave no choice of sets.
+            // With two categories there is no subset to choose.
             let smooth = if ordered || sums.len() <= 3 { 0.0 } else { SMOOTH };
             let gain = |[g, h]: Sums, more: f64| g * g / (h + LAMBDA + more);
             let mut order: Vec<usize> = (0..sums.len()).filter(|bin| sums[*bin][1] > 0.0).collect();
             if !ordered {
-                // The best set of values is one of the first in this order (Fisher 1958).
+                // The best subset of categories is a prefix of this order (Fisher 1958).
                 order.sort_by(|a, b| mean(a).total_cmp(&mean(b)));
             }
-            // Missing numbers go with the large ones or with the small ones.
+            // Try sending missing values to either side of the threshold.
             let missing = sums.len() - 1;
             let turns = usize::from(ordered && order.last() == Some(&missing));
             for _ in 0..=turns {
@@ -138,7 +139,7 @@ impl Grown<'_> {
         let (sums, ordered) = (&sums[self.columns[at].bins.clone()], self.columns[at].is_ordered());
         let missing = sums.len() - 1;
         let last = chosen.iter().copied().filter(|bin| *bin != missing).max();
-        // Bins without a record here go by the threshold, or to where most records are.
+        // Empty bins follow the threshold, or else go to the larger child.
         let goes_first = |bin: usize| match sums[bin][1] > 0.0 {
             true => chosen.contains(&bin),
             false => {

@@ -1,11 +1,11 @@
-//! Does a trainer that takes steps by itself go where its gradients lead?
+//! Checks that a trainer's built-in gradient descent agrees with its gradients.
 
 use super::Over;
 use super::fixtures::cases;
 use crate::batch::{Batch, Rows};
 use crate::trainer::{Batches, TrainerError};
 
-/// Batches over records, a few at a time, the last one short.
+/// Small consecutive batches, of which the last is partial.
 struct Few<'a> {
     values: std::slice::Chunks<'a, f32>,
     labels: std::slice::Chunks<'a, f32>,
@@ -25,7 +25,7 @@ impl Batches for Few<'_> {
     }
 }
 
-/// Four steps, against steps along the mean of [`Trainer::gradient_sum`](crate::Trainer::gradient_sum).
+/// Compares four descent steps with steps along the mean of [`Trainer::gradient_sum`](crate::Trainer::gradient_sum).
 pub(super) fn leads_where_gradients_do(over: &Over<'_>) {
     const RATE: f32 = 0.05;
     for mut case in cases(over) {

@@ -20,13 +20,13 @@ pub(super) struct Case {
     pub(super) told: Told,
 }
 
-/// Rows with labels that own their memory.
+/// Owned rows and labels.
 #[derive(Clone)]
 pub(super) struct Records {
     pub(super) width: usize,
     pub(super) values: Vec<f32>,
     pub(super) labels: Vec<f32>,
-    /// Numbers of one label.
+    /// Number of values per label.
     pub(super) each: usize,
 }
 
@@ -55,7 +55,7 @@ pub(super) fn cases(over: &Over<'_>) -> Vec<Case> {
     over.models.iter().map(|model| case(over, model)).collect()
 }
 
-/// One model with its initial parameters, or made-up ones where those tell nothing apart.
+/// Builds a case with the model's initial parameters, or with synthetic ones if those cannot distinguish records.
 fn case(over: &Over<'_>, (model, inputs, outputs): &Model) -> Case {
     let trainer = (over.make)(model, *inputs, *outputs);
     let mut parameters = ParameterLayout::of(model, *inputs, *outputs).initial_parameters(11);
@@ -90,24 +90,24 @@ impl Case {
         let label = |at: usize| match (self.told, last) {
             (Told::Classes | Told::Weighted(_), None) => random.below(self.outputs.max(2)) as f32,
             (_, Some(last)) => random.within(last * 1.3),
-            // Of a count first its units, then its offset.
+            // A count label has two values: the scaled count, then the offset.
             (Told::Count, None) if at.is_multiple_of(2) => random.below(5) as f32 / 4.0,
             (Told::Count | Told::Number, None) => random.within(1.5),
         };
         Records { width, values, labels: (0..count * each).map(label).collect(), each }
     }
 
-    /// The end of the last interval, of a model of times to an event.
+    /// Returns the end of a survival model's last interval.
     fn horizon(&self) -> Option<f32> {
         self.model.family().intervals().last().map(|end| *end as f32)
     }
 
-    /// The model as the oracle sees it.
+    /// Returns the model's description for the oracle.
     pub(super) fn subject(&self) -> Subject {
         Subject::of(&self.model, self.inputs, self.outputs, self.told)
     }
 
-    /// Clipped per unit.
+    /// Returns the gradient sum with per-unit clipping.
     pub(super) fn clipped_units(
         &mut self,
         records: &Records,
@@ -120,9 +120,9 @@ impl Case {
         sum.expect("a valid call")
     }
 
-    /// How many numbers are said of each row.
+    /// Number of predicted values per row.
     pub(super) fn said(&self) -> usize {
-        // Of numbers that are learned how far off they are.
+        // For learned numeric inputs, the prediction is their error.
         self.outputs.max(1)
     }
 
@@ -137,20 +137,20 @@ impl Case {
     /// their labels that the probability of everything else is exactly 0.
     pub(super) fn certain(&mut self, count: usize) -> Records {
         if self.learns_numbers() {
-            // A network without biases makes zeros of zeros.
+            // A network without biases maps zero inputs to zero outputs.
             let zeros = self.constant(count, 0.0);
             assert_eq!(norm(&self.clipped(&zeros, 1.0)), 0.0, "no difference, no gradient");
             return zeros;
         }
         if self.horizon().is_some() {
-            // Lost sight of at once: nothing was seen of it.
+            // Censored at time zero, so there is no follow-up.
             let mut nothing = self.random(count, 1.0, 9);
             nothing.labels.fill(-0.0);
             assert_eq!(norm(&self.clipped(&nothing, 1.0)), 0.0, "no time, no gradient");
             return nothing;
         }
         if self.told.width() > 1 {
-            // None where none can be expected.
+            // A count of zero with an expected count of zero.
             let mut none = self.random(count, 1.0, 9);
             none.labels.chunks_mut(2).for_each(|label| label.copy_from_slice(&[0.0, -1e9]));
             assert_eq!(norm(&self.clipped(&none, 1.0)), 0.0, "no exposure, no gradient");
@@ -179,7 +179,7 @@ impl Case {
         certain
     }
 
-    /// As many copies of one row.
+    /// Returns `count` rows filled with `value`.
     pub(super) fn constant(&self, count: usize, value: f32) -> Records {
         let (width, each) = (self.inputs, self.told.width());
         Records { width, values: vec![value; count * width], labels: vec![0.0; count * each], each }
@@ -195,7 +195,7 @@ impl Case {
         sum.expect("a valid call")
     }
 
-    /// Probabilities, or the mean squared error of each row where numbers are learned.
+    /// Probabilities, or the mean squared error of each row if the model predicts values of the row itself.
     pub(super) fn predict(&mut self, records: &Records) -> Vec<f32> {
         let rows = records.batch().rows();
         if !self.learns_numbers() {
@@ -234,7 +234,7 @@ impl Records {
         &self.values[i * self.width..(i + 1) * self.width]
     }
 
-    /// The records at these places, in this order.
+    /// The records at these indices, in this order.
     pub(super) fn select(&self, places: impl IntoIterator<Item = usize>) -> Self {
         let (values, labels) = (Vec::new(), Vec::new());
         let mut out = Self { width: self.width, values, labels, each: self.each };
@@ -252,7 +252,7 @@ impl Records {
     }
 }
 
-/// Seeded draws.
+/// A seeded random number generator.
 pub(super) struct Random(ChaCha20Rng);
 
 impl Random {

@@ -1,10 +1,10 @@
-//! Is it the right gradient, the right clipping, the right prediction?
+//! Checks the correctness of gradients, clipping and predictions.
 
 use super::Over;
 use super::fixtures::{cases, distance, norm};
 use super::oracle;
 
-/// Every coordinate (or a spread of a thousand) against finite differences of an f64 loss.
+/// Compares up to 1,000 evenly spaced gradient coordinates with finite differences of an f64 loss.
 pub(super) fn match_finite_differences(over: &Over<'_>) {
     for mut case in cases(over) {
         let records = case.random(4, 2.0, 1);
@@ -26,7 +26,7 @@ pub(super) fn match_finite_differences(over: &Over<'_>) {
     }
 }
 
-/// Two microbatches against a naive loop over single records, with some clipped and some not.
+/// Compares two microbatches with a naive per-record loop. About half of the records are clipped.
 pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(over: &Over<'_>) {
     for mut case in cases(over) {
         let records = case.random(300, 2.0, 2);
@@ -48,14 +48,14 @@ pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(over: &Over<'_>) {
         assert!(distance(&found, &expected) <= 1e-6 * norm(&expected), "clipped sum");
         assert!(distance(&found, &plain) > 1e-3 * norm(&plain), "clipping has an effect");
         let found = case.plain(&records);
-        // Where it goes another way than the clipped one, it may be an ordinary pass in f32.
+        // A separate code path for unclipped sums may use an ordinary f32 backward pass.
         let error = if over.one_way { 1e-9 } else { 1e-6 };
         assert!(distance(&found, &plain) <= error * norm(&plain), "plain sum");
     }
 }
 
 /// Probabilities are the sigmoid or the softmax of the oracle's logits, over more than one
-/// microbatch; where numbers are learned, errors are the oracle's.
+/// microbatch; models that predict row values must match the oracle's errors.
 pub(super) fn prediction_is_the_forward_pass(over: &Over<'_>) {
     for mut case in cases(over) {
         let records = case.random(270, 3.0, 3);

@@ -1,7 +1,7 @@
-//! What every [`Trainer`] must hold to, as a suite that each implementation runs in its tests.
+//! The conformance suite for the [`Trainer`] contract, which each implementation runs in its tests.
 //!
-//! It sees a trainer only through the trait and judges it by an oracle in f64 and by the promises
-//! that sensitivity rests on. It knows no implementation.
+//! The suite uses only the trait. It compares a trainer with an f64 oracle and checks the guarantees that the
+//! sensitivity bound relies on.
 #![allow(clippy::expect_used, clippy::panic, reason = "a test suite fails by panicking")]
 
 mod descent;
@@ -17,28 +17,28 @@ use tributary_job::spec::ModelSpec;
 use crate::trainer::Trainer;
 pub use oracle::Told;
 
-/// Makes a fresh trainer for a model from so many inputs to so many logits.
+/// Creates a trainer from a model specification, an input count and an output count.
 pub type Make<'a> = &'a dyn Fn(&ModelSpec, usize, usize) -> Box<dyn Trainer>;
 
-/// A model to try: its family and size, its inputs and its logits.
+/// A model to test: its specification, input count and output count.
 pub type Model = (ModelSpec, usize, usize);
 
-/// What is tried.
+/// The configuration of one run of the suite.
 struct Over<'a> {
     make: Make<'a>,
     models: &'a [Model],
-    /// Whether a unit of one record is computed as a record is, to the last bit.
+    /// Whether a one-record unit gives bit-identical results to a plain record.
     one_way: bool,
-    /// What the outputs are told.
+    /// The type of the labels.
     told: Told,
-    /// Whether there is a computation of its own to hold the models against.
+    /// Whether the oracle implements these models.
     has_oracle: bool,
 }
 
 /// Runs every check over fully connected networks.
 ///
 /// # Panics
-/// If the trainer breaks a promise, naming it.
+/// If the trainer violates the contract. The message names the failed check.
 pub fn suite(make: Make<'_>) {
     suite_over(make, &fixtures::perceptrons());
 }
@@ -51,8 +51,8 @@ pub fn suite_over(make: Make<'_>, models: &[Model]) {
     run(&Over { make, models, one_way: true, told: Told::Classes, has_oracle: true });
 }
 
-/// Runs every check over these models, of a trainer that computes units of several records in another
-/// way than single records, so that units of one record may differ from records in the last bits.
+/// Runs every check on a trainer that has separate code paths for units and single records. One-record units may then
+/// differ from plain records in the last bits.
 ///
 /// # Panics
 /// As [`suite`].
@@ -60,7 +60,7 @@ pub fn suite_of_two_ways(make: Make<'_>, models: &[Model]) {
     run(&Over { make, models, one_way: false, told: Told::Classes, has_oracle: true });
 }
 
-/// As [`suite_of_two_ways`], without a computation of its own beside it: for models that read files.
+/// As [`suite_of_two_ways`], but without the oracle comparisons, for models that read files.
 ///
 /// # Panics
 /// As [`suite`].
@@ -68,7 +68,7 @@ pub fn suite_without_oracle(make: Make<'_>, models: &[Model]) {
     run(&Over { make, models, one_way: false, told: Told::Classes, has_oracle: false });
 }
 
-/// Runs every check over fully connected networks with one output whose labels are these.
+/// Runs every check on single-output fully connected networks with the given label type.
 ///
 /// # Panics
 /// As [`suite`].

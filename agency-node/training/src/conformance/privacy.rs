@@ -1,4 +1,4 @@
-//! The promises that sensitivity rests on.
+//! Checks the guarantees that the sensitivity bound relies on.
 
 use super::Over;
 use super::fixtures::{Random, cases, distance, norm};
@@ -9,7 +9,7 @@ use crate::trainer::TrainerError;
 /// Slack allowed on one record's norm.
 const NORM_SLACK: f64 = 1e-9;
 
-/// Single records with hostile features and parameters, and batches of them.
+/// Checks the norm bound for single records and batches with extreme features and parameters.
 pub(super) fn no_contribution_exceeds_the_clip_norm(over: &Over<'_>) {
     const CELLS: [f32; 12] =
         [0.0, -0.0, 1e-45, -1e-40, 1.0, -1.0, 6.0, 1e10, -1e19, 3e38, f32::NAN, f32::INFINITY];
@@ -37,7 +37,7 @@ pub(super) fn no_contribution_exceeds_the_clip_norm(over: &Over<'_>) {
     }
 }
 
-/// Adding or removing a record, wherever it stands, costs at most `C (1 + eta)`.
+/// Adding or removing a record at any position changes the sum by at most `C (1 + eta)`.
 pub(super) fn one_record_moves_the_sum_by_at_most_the_clip_norm(over: &Over<'_>) {
     for mut case in cases(over) {
         for (clip, scale) in [(1e-3, 2.0), (0.5, 1e3), (1e4, 2.0)] {
@@ -53,16 +53,16 @@ pub(super) fn one_record_moves_the_sum_by_at_most_the_clip_norm(over: &Over<'_>)
     }
 }
 
-/// A record's contribution has the same bits alone, in every slot, and among any neighbours.
+/// A record's contribution is bit-identical alone, at every position, and among any other records.
 ///
-/// Neighbours are seen apart from it because they contribute exact zeros: broken ones (NaN), and
-/// finite ones that the model gets right with a probability of exactly 0 or 1.
+/// To isolate it, the other records contribute exact zeros: they are NaN, or are predicted correctly with a probability
+/// of exactly 0 or 1.
 pub(super) fn bits_do_not_depend_on_the_company(over: &Over<'_>) {
     for mut case in cases(over) {
         let records = case.random(3, 2.0, 6);
         let broken = case.constant(MICROBATCH + 40, f32::NAN);
         let certain = case.certain(MICROBATCH + 40);
-        // The others with `cargo xtask test --all`.
+        // `cargo xtask test --all` also checks the remaining records.
         let tried = if std::env::var_os("TRIBUTARY_ALL").is_some() { records.len() } else { 1 };
         for i in 0..tried {
             let alone = records.select([i]);
@@ -107,7 +107,7 @@ fn slots() -> impl Iterator<Item = usize> {
         .chain([256, 257, 279, 295])
 }
 
-/// Broken features, labels or parameters: zeros, counted, and neighbours untouched.
+/// Non-finite features, labels or parameters contribute zeros, are counted, and do not affect other records.
 pub(super) fn non_finite_records_contribute_exact_zeros(over: &Over<'_>) {
     for mut case in cases(over) {
         let width = case.inputs;

@@ -1,11 +1,11 @@
-//! Padding, order, empty batches, wrong shapes, purity.
+//! Checks the handling of padding, record order, empty batches and wrong shapes, and that calls are pure.
 
 use super::Over;
 use super::fixtures::{cases, distance, norm};
 use crate::batch::{MICROBATCH, Rows};
 use crate::trainer::TrainerError;
 
-/// Around a full microbatch: the sum is that of the single records, in any order.
+/// For batch sizes around a full microbatch, the sum equals that of the individual records, in any order.
 pub(super) fn padding_and_order_are_harmless(over: &Over<'_>) {
     for mut case in cases(over) {
         let records = case.random(MICROBATCH + 1, 2.0, 20);
@@ -26,7 +26,7 @@ pub(super) fn padding_and_order_are_harmless(over: &Over<'_>) {
     }
 }
 
-/// No records, no sum.
+/// An empty batch gives a sum of exact zeros and no predictions.
 pub(super) fn an_empty_batch_is_exact_zeros(over: &Over<'_>) {
     for mut case in cases(over) {
         let none = case.random(0, 1.0, 0);

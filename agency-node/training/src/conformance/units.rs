@@ -1,4 +1,4 @@
-//! Units of several records: summed, then clipped, then alone.
+//! Checks privacy units of several records: each is summed, clipped as a whole, and independent of other units.
 
 use super::Over;
 use super::fixtures::{Case, Random, Records, cases, distance, norm};
@@ -38,7 +38,7 @@ fn unit_gradients(case: &mut Case, records: &Records, lengths: &[u32]) -> Vec<Ve
         .collect()
 }
 
-/// Over several microbatches against a naive loop, with some units clipped and some not.
+/// Compares several microbatches with a naive loop, with some units clipped and some not.
 pub(super) fn a_unit_is_clipped_by_the_norm_of_its_sum(over: &Over<'_>) {
     for mut case in cases(over) {
         let records = case.random(600, 2.0, 50);
@@ -61,7 +61,7 @@ pub(super) fn a_unit_is_clipped_by_the_norm_of_its_sum(over: &Over<'_>) {
     }
 }
 
-/// Single units with hostile features, whose gradients add up or cancel.
+/// Checks the norm bound for single units with extreme features, whose gradients add up or cancel.
 pub(super) fn no_unit_exceeds_the_clip_norm(over: &Over<'_>) {
     const CELLS: [f32; 9] = [0.0, 1e-45, 1.0, -1.0, 6.0, 1e10, -1e19, 3e38, f32::NAN];
     for mut case in cases(over) {
@@ -95,7 +95,7 @@ pub(super) fn no_unit_exceeds_the_clip_norm(over: &Over<'_>) {
     }
 }
 
-/// Adding or removing a unit, wherever it stands, costs at most `C (1 + eta)`, although all later
+/// Adding or removing a unit at any position changes the sum by at most `C (1 + eta)`, although all later
 /// ones move to other slots and microbatches.
 pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(over: &Over<'_>) {
     for mut case in cases(over) {
@@ -117,9 +117,9 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(over: &Over<'_>) {
     }
 }
 
-/// A unit contributes the same alone, in every slot, and among any other units: to the last bit where
-/// one of its records alone has a gradient, and otherwise up to the order in which its records are
-/// added, which the bound on rounding covers.
+/// A unit contributes the same alone, at every position, and among any other units. The result is bit-identical if only
+/// one of its records has a gradient. Otherwise it may differ by summation order, which the rounding error bound
+/// covers.
 pub(super) fn bits_do_not_depend_on_other_units(over: &Over<'_>) {
     for mut case in cases(over) {
         let broken = case.constant(MICROBATCH + 40, f32::NAN);
@@ -160,13 +160,13 @@ pub(super) fn bits_do_not_depend_on_other_units(over: &Over<'_>) {
     }
 }
 
-/// One bad record anywhere in a unit: exact zeros, counted once, and other units untouched.
+/// One non-finite record zeroes its whole unit. The unit is counted once, and other units are unaffected.
 pub(super) fn a_non_finite_record_takes_its_unit_along(over: &Over<'_>) {
     for mut case in cases(over) {
         let good = case.random(20, 2.0, 58);
         let expected = case.clipped_units(&good, &[3, 1, 16], 0.5).sum;
         for place in 0..4 {
-            // Behind the others, so that they keep their slots and the order of their additions.
+            // Append the unit, so that the others keep their positions and summation order.
             let mut records = good.select((0..20).chain([7, 8, 9, 10]));
             if place == 3 {
                 records.tell(20 + place, f32::NAN);
@@ -182,8 +182,7 @@ pub(super) fn a_non_finite_record_takes_its_unit_along(over: &Over<'_>) {
     }
 }
 
-/// Units of one record are what records without units are: bit for bit, or nearly where a trainer
-/// computes units of several records in another way than records.
+/// One-record units match plain records: exactly, or approximately if the trainer has a separate code path for units.
 pub(super) fn units_of_one_record_are_records(over: &Over<'_>) {
     for mut case in cases(over) {
         let records = case.random(MICROBATCH + 30, 2.0, 59);

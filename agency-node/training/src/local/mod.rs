@@ -1,4 +1,4 @@
-//! Training without privacy on records at hand: the baselines "pooled" and "one silo alone".
+//! Non-private training on local records, as used by the pooled and single-agency baselines.
 //!
 //! Nothing here clips or adds noise, so its result must not leave an agency. Deterministic for a
 //! seed and a trainer.
@@ -17,7 +17,7 @@ use tributary_data::dataset::Dataset;
 /// Rows whose features are in memory at a time.
 const GROUP: usize = MICROBATCH;
 
-/// How to train.
+/// Hyperparameters of local training.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LocalTraining {
     /// Passes over the records.
@@ -28,7 +28,7 @@ pub struct LocalTraining {
     pub optimiser: Optimiser,
     /// Seed of the shuffles.
     pub seed: u64,
-    /// Mu of FedProx's term `mu / 2 |w - initial|^2`; 0 without.
+    /// Mu of FedProx's term `mu / 2 |w - initial|^2`; 0 disables it.
     pub proximal: f32,
 }
 
@@ -54,16 +54,16 @@ pub enum Optimiser {
 pub struct Source<'a> {
     /// The dataset.
     pub dataset: &'a Dataset,
-    /// Which of its records.
+    /// The selected row indices.
     pub rows: &'a [u32],
 }
 
-/// What SCAFFOLD changes in local training (Karimireddy et al. 2020, "SCAFFOLD", Algorithm 1, line 10).
+/// SCAFFOLD's correction of local training (Karimireddy et al. 2020, "SCAFFOLD", Algorithm 1, line 10).
 #[derive(Debug, Clone, Copy)]
 pub struct Correction<'a> {
     /// Added to the mean gradient of every step: `c - c_i`, of length d.
     pub shift: &'a [f64],
-    /// Steps to take, in as many passes over the records as that needs: in place of the epochs.
+    /// Exact number of steps, which overrides the number of epochs.
     pub steps: u32,
 }
 
@@ -82,7 +82,7 @@ pub fn train(
     train_corrected(trainer, sources, norm, initial, settings, None)
 }
 
-/// As [`train`], with corrected steps, where a correction is given.
+/// As [`train`], with an optional SCAFFOLD correction.
 ///
 /// # Errors
 /// As [`train`].
@@ -94,7 +94,7 @@ pub fn train_corrected(
     settings: &LocalTraining,
     correction: Option<Correction<'_>>,
 ) -> Result<Vec<f32>, TrainerError> {
-    // Source and record. Made at its full length at once: growing would copy it.
+    // Pairs of source index and row. The vector is preallocated, because growing would copy it.
     let mut order: Vec<(u32, u32)> =
         Vec::with_capacity(sources.iter().map(|source| source.rows.len()).sum());
     for (i, source) in (0..).zip(sources) {
@@ -151,7 +151,7 @@ pub fn train_corrected(
     Ok(parameters)
 }
 
-/// An optimiser's memory.
+/// An optimiser's moment estimates and step count.
 struct State {
     rule: Optimiser,
     first: Vec<f32>,
@@ -263,8 +263,7 @@ mod tests {
         }
     }
 
-    /// The stronger the tie, the nearer to the start; at the fixed point of a strong one the pull
-    /// balances the gradient.
+    /// A larger mu keeps the model closer to its start. At the fixed point, the proximal term balances the gradient.
     #[test]
     fn a_proximal_term_keeps_the_model_near_the_shared_one() {
         let data = ring(512);
@@ -287,8 +286,8 @@ mod tests {
         assert!(strong < 0.2 * free && weak < free, "{free} {weak} {strong}");
     }
 
-    /// On top of the mean gradient, in exactly so many steps: where the plain ones end is known, and
-    /// the shift moves each of them by the learning rate.
+    /// The correction is added to the mean gradient for exactly the given number of steps, and shifts each in
+    /// proportion to the learning rate.
     #[test]
     fn a_correction_shifts_every_step_and_fixes_their_number() {
         let data = ring(100);
@@ -319,7 +318,7 @@ mod tests {
         assert!(near(&run(1, 32, &rows, steps(8)), &two));
         let seven = run(1, 32, &rows, steps(7));
         assert!(!near(&seven, &two) && !near(&seven, &run(1, 32, &rows, steps(6))));
-        // A single record is passed over as often as it takes; none moves nothing.
+        // A single record is reused for as many steps as needed. Without records the parameters do not change.
         assert!(near(&run(1, 32, &rows[..1], steps(5)), &run(5, 32, &rows[..1], None)));
         assert_eq!(run(1, 32, &[], steps(5)), initial);
     }

@@ -1,4 +1,4 @@
-//! The batches of local training, in the order of its shuffles: for trainers that take steps by themselves.
+//! Shuffled batches of local training, for trainers with built-in gradient descent.
 
 use std::ops::Range;
 
@@ -11,17 +11,17 @@ use crate::trainer::{Batches, TrainerError};
 use tributary_data::dataset::Dataset;
 use tributary_data::sparse::SparseRows;
 
-/// Batches of some passes over records.
+/// The batches of several epochs.
 pub(super) struct Steps<'a> {
     sources: &'a [Source<'a>],
     norm: &'a Normalisation,
-    /// Source and record.
+    /// Pairs of source index and row.
     order: &'a mut [(u32, u32)],
     rng: &'a mut ChaCha20Rng,
-    /// Passes that are left.
+    /// Remaining epochs.
     epochs: u32,
     batch: usize,
-    /// Records of the present pass that are through.
+    /// Number of records consumed in the current epoch.
     through: usize,
     rows: Vec<u32>,
     inputs: Vec<f32>,
@@ -29,7 +29,7 @@ pub(super) struct Steps<'a> {
 }
 
 impl<'a> Steps<'a> {
-    /// So many passes in batches of so many records.
+    /// Creates a source of `epochs` passes in batches of `batch` records.
     pub(super) fn new(
         (sources, norm): (&'a [Source<'a>], &'a Normalisation),
         order: &'a mut [(u32, u32)],
@@ -41,7 +41,7 @@ impl<'a> Steps<'a> {
         Self { sources, norm, order, rng, epochs, batch, through, rows, inputs, labels }
     }
 
-    /// The places of the next batch in the order; `None` after the last.
+    /// Returns the next batch's range in `order`, or `None` after the last batch.
     fn choose(&mut self) -> Option<Range<usize>> {
         if self.through >= self.order.len() {
             if self.epochs == 0 || self.order.is_empty() {
@@ -98,7 +98,7 @@ pub(super) fn gather(
     each_source((sources, norm), records, (rows, labels), add);
 }
 
-/// Calls `add` with some records, those of one source at a time, and overwrites `labels`.
+/// Calls `add` for each run of records from the same source, and overwrites `labels`.
 fn each_source(
     (sources, norm): (&[Source<'_>], &Normalisation),
     records: &[(u32, u32)],

@@ -1,6 +1,6 @@
-//! The clip factor of one unit: the one place where a norm becomes a promise.
+//! The clip factor of a privacy unit, which enforces the sensitivity bound.
 //!
-//! Knows nothing of models or tensors; every trainer takes its factors from here.
+//! Every trainer takes its factors from this module, which is independent of models and tensors.
 
 pub use tributary_data::sums::NORM_SLACK;
 use tributary_data::sums::{check_clip_norm, clip_factor};
@@ -11,9 +11,9 @@ use crate::trainer::TrainerError;
 /// of their norms; see [`ClipNorm::factor_of_sum`].
 pub const SUM_SLACK: f64 = 1e-9;
 
-/// A sum of gradients counts as at least this part of the sum of their norms, so that gradients that
-/// cancel cannot be in a sum at a weight that is out of all proportion to the clip norm:
-/// [`unit_float_error`](crate::unit_float_error()) counts on it.
+/// Lower bound on the assumed norm of a unit's summed gradient, as a fraction of the sum of its records' norms. It
+/// prevents cancelling gradients from entering a sum with terms far larger than the clip norm.
+/// [`unit_float_error`](crate::unit_float_error()) relies on it.
 pub const LEAST_OF_SUM: f64 = 1.0 / 64.0;
 
 /// A clip norm that has been checked.
@@ -64,7 +64,7 @@ impl ClipNorm {
     }
 }
 
-/// What happens to each record's gradient before it is added.
+/// How each record's gradient is scaled before it is added.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Weighting {
     /// Clipped to a norm.
@@ -127,7 +127,7 @@ mod tests {
             let factor = clip.factor_of_sum(computed, &[1e6, 1e6]).unwrap();
             assert!((factor - 64.0 / 2000.0).abs() < 1e-9, "{factor}");
         }
-        // Two like ones: as good as exact.
+        // Two equal gradients: the bound is nearly exact.
         let factor = clip.factor_of_sum(4e6, &[1e6, 1e6]).unwrap();
         assert!((factor * 2000.0 - 1.0).abs() < 1e-8 && factor < 1.0 / 2000.0);
         assert_eq!(clip.factor_of_sum(0.0, &[0.0, 0.0]), Some(1.0));

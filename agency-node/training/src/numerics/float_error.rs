@@ -1,7 +1,7 @@
-//! The public bounds on what floating-point summation may add to a sensitivity: of one call of a trainer, and of a
-//! node's sum over its whole table.
+//! Public bounds on how much floating-point summation can increase sensitivity, for one trainer call and for a node's
+//! sum over its whole table.
 //!
-//! They depend on nothing but the number of records and on how sums are cut: never on data.
+//! The bounds depend only on the number of records and on how sums are partitioned, never on the data.
 
 use crate::batch::{GROUP, MICROBATCH};
 use crate::numerics::clipping::LEAST_OF_SUM;
@@ -33,13 +33,13 @@ pub fn float_error(max_records: usize) -> f64 {
 /// `max_units` units that have at most `max_records` records together.
 ///
 /// # Derivation
-/// A unit's records are not summed apart: each enters the sum with the unit's factor f, so a term is
+/// A unit's records are not summed separately: each enters the sum with the unit's factor f, so a term is
 /// `f g_i a_i` and the terms of one unit may cancel. Their sum is within C, because the factor comes
 /// from an upper bound of the norm that exceeds rounding (see
-/// [`ClipNorm::factor_of_sum`](crate::numerics::clipping::ClipNorm::factor_of_sum)); but what summation errs by
+/// [`ClipNorm::factor_of_sum`](crate::numerics::clipping::ClipNorm::factor_of_sum)); but the summation error
 /// grows with the sum of their norms A, and that is bounded because the factor also keeps
-/// `f A <= C / LEAST_OF_SUM`. Hence, with m units, `gamma_k * m * C / LEAST_OF_SUM` bounds the error
-/// of one sum, and `eta = 2 m gamma_k / LEAST_OF_SUM`. Units are packed into microbatches in order,
+/// `f A <= C / MIN_NORM_FRACTION`. Hence, with m units, `gamma_k * m * C / MIN_NORM_FRACTION` bounds the error
+/// of one sum, and `eta = 2 m gamma_k / MIN_NORM_FRACTION`. Units are packed into microbatches in order,
 /// as many as fit, so any two neighbouring microbatches hold more than [`MICROBATCH`] records, and
 /// the same goes for groups of microbatches that a caller makes:
 /// `k = MICROBATCH + 2 ceil(records / MICROBATCH) + 64` roundings suffice.
@@ -56,15 +56,15 @@ pub fn unit_float_error(max_units: usize, max_records: usize) -> f64 {
 /// operation, added up in groups of at most [`GROUP`] records whose sums are then added one by one.
 ///
 /// # Derivation
-/// Every group but the last is full but for a unit that did not fit, which has at most [`MICROBATCH`] records. So
-/// there are at most `ceil(records / (GROUP - MICROBATCH))` groups, and `K`, that number and 64 for the microbatches
-/// within a group, bounds the additions above a microbatch. With [`float_error`]'s argument a record that is a unit
-/// of its own costs the sum at most `gamma_(GROUP + K) C`, in whatever order its group was added up.
-/// In a unit of several records terms may cancel; their norms add up to at most `C / LEAST_OF_SUM` (see
-/// [`unit_float_error`]). But they meet within one microbatch: what goes on from there is the sum of whole units, each
-/// within C. So such a unit costs at most `gamma_(MICROBATCH / LEAST_OF_SUM + K) C` (`j gamma_k + gamma_l <=
-/// gamma_(j k + l)`: Higham, lemma 3.3), and each of its two or more records at most half of it. Hence
-/// `eta = 2 records gamma_k`, k the larger of `GROUP + K` and `(MICROBATCH / LEAST_OF_SUM + K) / 2`.
+/// Every group but the last is full but for a unit that did not fit, which has at most [`MICROBATCH`] records. So there
+/// are at most `ceil(records / (GROUP - MICROBATCH))` groups, and `K`, that number and 64 for the microbatches within a
+/// group, bounds the additions above a microbatch. With [`float_error`]'s argument a record that is a unit of its own
+/// costs the sum at most `gamma_(GROUP + K) C`, in whatever order its group was added up. In a unit of several records
+/// terms may cancel; their norms add up to at most `C / MIN_NORM_FRACTION` (see [`unit_float_error`]). But they cancel
+/// within one microbatch, and later additions involve only sums of whole units, each within C. So such a unit costs at
+/// most `gamma_(MICROBATCH / MIN_NORM_FRACTION + K) C` (`j gamma_k + gamma_l <= gamma_(j k + l)`: Higham, lemma 3.3),
+/// and each of its two or more records at most half of it. Hence `eta = 2 records gamma_k`, k the larger of `GROUP + K`
+/// and `(MICROBATCH / MIN_NORM_FRACTION + K) / 2`.
 ///
 /// It grows with the square of the records over [`GROUP`], not over [`MICROBATCH`]: 1.9e-6 at a million, and 2.1e-4 at
 /// 50 * 2^20.
@@ -167,7 +167,7 @@ mod tests {
         }
     }
 
-    /// A record in front shifts every other one into another place of another block.
+    /// Prepending a record shifts the position of every other record in the summation blocks.
     #[test]
     fn one_record_more_moves_a_tables_statistics_by_itself_and_the_bound() {
         let numeric = FeatureSpec::numeric("a", -1.0, 1.0, Transform::Identity);
@@ -186,7 +186,7 @@ mod tests {
         assert_eq!(with[0], rows as f64);
     }
 
-    /// Multiples of 2^-52 in [-1, 1] and a way to add them up without any rounding.
+    /// Returns a multiple of 2^-52 in `[-1, 1]`, which `exact` can sum without rounding.
     fn term(state: &mut u64, cancels: bool) -> f64 {
         *state =
             state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -210,14 +210,13 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
-        /// Whatever the terms, their signs and what is in front of them: one record more moves the computed sum by
-        /// no more than itself and the bound.
+        /// For any terms and signs, one more record changes the computed sum by at most its own value plus the bound.
         #[test]
         fn no_record_moves_a_sum_by_more_than_itself_and_the_bound(seed in any::<u64>(),
             records in 2usize..60_000, cancels in any::<bool>(), small in 0u32..50) {
             let mut state = seed;
             let mut terms: Vec<f64> = (0..records).map(|_| term(&mut state, cancels)).collect();
-            // A tiny one in front shifts the rounding of all others.
+            // A tiny first term changes the rounding of all others.
             terms[0] = (terms[0] * (1_u64 << (52 - small)) as f64).round() / (1_u64 << 52) as f64;
             let (with, without) = (in_groups(&terms, 1), in_groups(&terms[1..], 1));
             let bound = table_float_error(records);
@@ -226,7 +225,7 @@ mod tests {
             prop_assert!(error.unsigned_abs() as f64 / (1_u64 << 52) as f64 <= bound / 2.0);
         }
 
-        /// Units whose records are as large as their factor lets them be and cancel but for their last one.
+        /// Tests units whose records are as large as the clip factor permits and nearly cancel.
         #[test]
         fn units_that_cancel_stay_within_the_bound(seed in any::<u64>(), units in 2usize..20_000) {
             let mut state = seed;

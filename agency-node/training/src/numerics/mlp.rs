@@ -1,6 +1,6 @@
 //! The shape of a fully connected network inside the flat parameter vector.
 //!
-//! Knows the layout that the job fixes and no arithmetic.
+//! This module describes the job's parameter layout and does no arithmetic.
 
 use std::ops::Range;
 
@@ -14,9 +14,9 @@ pub struct LinearShape {
     pub inputs: usize,
     /// Outputs.
     pub outputs: usize,
-    /// Where W lies in the flat vector.
+    /// Range of W in the flat vector.
     pub weight: Range<usize>,
-    /// Where b lies in the flat vector.
+    /// Range of b in the flat vector.
     pub bias: Range<usize>,
 }
 

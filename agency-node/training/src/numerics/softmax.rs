@@ -6,7 +6,7 @@
 /// Replaces a row of logits with probabilities that add up to 1; all NaN if any logit is NaN or
 /// positive infinity.
 pub fn softmax(row: &mut [f32]) {
-    // `max` passes over NaN; the exponentials below do not.
+    // `max` ignores NaN, but the exponentials below propagate it.
     let largest = row.iter().fold(f32::NEG_INFINITY, |m, z| m.max(*z));
     let mut sum = 0.0f32;
     for z in row.iter_mut() {
@@ -18,7 +18,7 @@ pub fn softmax(row: &mut [f32]) {
     }
 }
 
-/// Replaces a row of logits with the gradient of the record's cross-entropy by them: probabilities
+/// Replaces a row of logits with the gradient of the record's cross-entropy with respect to them: probabilities
 /// minus 1 at the class. All NaN if the label is not the index of a class.
 pub fn gradient(row: &mut [f32], label: f32) {
     softmax(row);

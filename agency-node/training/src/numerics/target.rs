@@ -1,32 +1,33 @@
-//! What a label means for a model's outputs: how many there are, the loss with its first and second derivatives, and what an
-//! output says.
+//! Training objectives: for each label type the number of outputs, the loss with its first and second derivatives, and
+//! the prediction.
 //!
-//! Labels are those of [`Dataset::learned`](tributary_data::Dataset::learned): of two values 1 or 0, the index of the class, or, where
-//! numbers and counts are learned, in the units of [`LabelScale`](tributary_job::LabelScale), in which an output of 0 is the
-//! mean. There every loss is of one size: an output that is one deviation off has the gradient 1/4, and no curvature but that
-//! of a count is above 1/4, as with two classes. So clip norms and learning rates mean the same for all of them.
+//! Labels come from [`Dataset::learned`](tributary_data::Dataset::learned): 1 or 0, a class index, or a number or count
+//! in the units of [`LabelScale`](tributary_job::LabelScale), where an output of 0 is the mean. All losses have a
+//! common scale: an error of one standard deviation has gradient 1/4, and the curvature is at most 1/4 (as for the
+//! logistic loss) except for counts. Clip norms and learning rates therefore mean the same for every label type.
 //!
-//! Each record's results depend on that record alone. Knows no model and no records.
+//! Each record's results depend on that record alone. This module is independent of models and datasets.
 
 use tributary_job::model::label_scale::{MOST_LABELS, deviance};
 use tributary_job::spec::{DataSpec, LabelValues};
 
 use crate::numerics::softmax;
 
-/// Deviations that a number may be off until [bounded](Target::bounded) gradients rise no further.
+/// The residual, in standard deviations, that has a gradient of 1, unless the target is [bounded](Target::bounded).
 const REACH: f32 = 4.0;
 
-/// The same of bounded ones: gradients are larger there, and stand further out of noise.
+/// The residual at which a bounded gradient saturates at 1. It is smaller, so that gradients are larger relative to the
+/// noise.
 const BOUNDED_REACH: f32 = 1.0;
 
-/// Logarithm of the most units that are expected of a count, each of which is 4 means or more.
+/// Upper limit on the log of an expected count, which is measured in units of at least 4 times the mean.
 const HIGHEST_RATE: f32 = 4.0;
 
-/// What outputs are trained to say.
+/// The training objective of a model.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Target {
     kind: Kind,
-    /// By class, the largest is 1; empty where all weigh the same.
+    /// Class weights, scaled to a maximum of 1; empty if all are equal.
     weights: Vec<f32>,
     bounded: bool,
 }
@@ -41,14 +42,14 @@ enum Kind {
     Number,
     /// One output, the logarithm of the rate as a multiple of the mean one: Poisson's negative log-likelihood.
     Count,
-    /// One output, the logarithm of the hazard as a multiple of the baseline's, of an event that comes once: the same
-    /// likelihood over 4, where 0 or 1 was counted (Holford 1980, "The analysis of rates and of survivorship using log-linear
-    /// models").
+    /// One output, the logarithm of the hazard as a multiple of the baseline's, of an event that comes once: the
+    /// Poisson loss of a count of 0 or 1, divided by 4 (Holford 1980, "The analysis of rates and of survivorship using
+    /// log-linear models").
     Event,
 }
 
 impl Target {
-    /// Of a job's label; `None` of times to an event, and where what is learned is in the records themselves.
+    /// Returns the objective for a job's label, or `None` for survival times and self-supervised models.
     #[must_use]
     pub fn of(data: &DataSpec) -> Option<Self> {
         let kind = match &data.label.values {
@@ -62,22 +63,22 @@ impl Target {
         Some(Self { kind, weights, bounded: false })
     }
 
-    /// Of classes that all weigh the same: one output means two values.
+    /// Returns the unweighted classification objective. One output means binary classification.
     #[must_use]
     pub fn classes(outputs: usize) -> Self {
         let kind = if outputs == 1 { Kind::Binary } else { Kind::Classes(outputs) };
         Self { kind, weights: Vec::new(), bounded: false }
     }
 
-    /// Of times to an event, where labels say whether it came, and the logarithm of how many the baseline expects of the record
-    /// for as long as it was followed.
+    /// Returns the survival objective. A label holds the event indicator and the log of the record's expected baseline
+    /// events during follow-up.
     #[must_use]
     pub fn event() -> Self {
         Self { kind: Kind::Event, weights: Vec::new(), bounded: false }
     }
 
-    /// The same with gradients whose L2 norm is at most 1 (`sqrt 2` of several classes) whatever the label: for sums that nobody
-    /// clips. It changes numbers, counts and events alone, whose gradients stop at a deviation, at 4 means and at 2 expected
+    /// Bounds each gradient's L2 norm by 1 (`sqrt 2` for multiclass) for any label, for use in unclipped sums. Only
+    /// numbers, counts and events change: their gradients saturate at one standard deviation, 4 means and 2 expected
     /// events (Huber 1964, "Robust estimation of a location parameter").
     #[must_use]
     pub fn bounded(self) -> Self {
@@ -90,14 +91,14 @@ impl Target {
         if let Kind::Classes(classes) = self.kind { classes } else { 1 }
     }
 
-    /// Numbers that the label of one record takes: 2 of a count, whose second is the offset, otherwise 1.
+    /// Number of values per label: 2 for counts and events, whose second value is the offset, and otherwise 1.
     #[must_use]
     pub fn label_width(&self) -> usize {
         if matches!(self.kind, Kind::Count | Kind::Event) { MOST_LABELS } else { 1 }
     }
 
-    /// Replaces a record's outputs with the gradient of its loss by them; NaN where the label is none, or an output is not
-    /// finite.
+    /// Replaces a record's outputs with the gradient of its loss with respect to them. An invalid label or a non-finite
+    /// output gives NaN.
     pub fn gradient(&self, outputs: &mut [f32], label: &[f32]) {
         let (Some(output), Some(own)) = (outputs.first_mut(), label.first()) else { return };
         match self.kind {
@@ -141,8 +142,8 @@ impl Target {
         self.weights.get(label as usize).copied().unwrap_or(1.0)
     }
 
-    /// Replaces a record's outputs with the diagonal of the second derivative of its loss by them. Where a bounded gradient
-    /// stops rising it stays what it was there, so that steps of Newton's method do not grow.
+    /// Replaces a record's outputs with the diagonal of its loss's Hessian. Where a bounded gradient saturates, the
+    /// curvature stays constant, so that Newton steps do not grow.
     pub fn curvature(&self, outputs: &mut [f32], label: &[f32]) {
         let (Some(output), Some(own)) = (outputs.first_mut(), label.first()) else { return };
         match self.kind {
@@ -190,14 +191,14 @@ impl Target {
         }
     }
 
-    /// A record's loss, without the weight of its class and without bounds. Of a count the deviance, which is 0 where the
-    /// output is right; of a number half the squared error over 4.
+    /// Returns a record's unweighted, unbounded loss. For a count it is half the deviance, which is 0 for an exact
+    /// prediction. For a number it is the squared error divided by 8.
     #[must_use]
     pub fn loss(&self, outputs: &[f32], label: &[f32]) -> f64 {
         let (Some(output), Some(own)) = (outputs.first(), label.first()) else { return f64::NAN };
         let (wide, truth) = (f64::from(*output), f64::from(*own));
         match self.kind {
-            // ln(1 + exp(-z)) of a positive one, without overflow.
+            // ln(1 + exp(-z)) for a positive label, without overflow.
             Kind::Binary => {
                 let z = if *own > 0.5 { wide } else { -wide };
                 (-z).max(0.0) + (-z.abs()).exp().ln_1p()
@@ -214,8 +215,9 @@ impl Target {
         }
     }
 
-    /// Replaces a record's outputs with what they say: probabilities, of two values that of the positive one. Numbers and
-    /// logarithms of rates stay as they are: [`LabelScale::answer`](tributary_job::LabelScale::answer) knows their units.
+    /// Converts a record's outputs to predictions: class probabilities, or the probability of the positive class.
+    /// Numbers and log rates are unchanged; [`LabelScale::answer`](tributary_job::LabelScale::answer) converts their
+    /// units.
     pub fn say(&self, outputs: &mut [f32]) {
         match self.kind {
             Kind::Binary => outputs.iter_mut().for_each(|z| *z = sigmoid(*z)),
@@ -224,7 +226,7 @@ impl Target {
         }
     }
 
-    /// Deviations that make a gradient of 1.
+    /// Returns the residual, in standard deviations, that has a gradient of 1.
     fn reach(&self) -> f32 {
         if self.bounded { BOUNDED_REACH } else { REACH }
     }
@@ -241,7 +243,7 @@ impl Target {
     }
 }
 
-/// Units that are to be expected of a count whose label this is.
+/// Returns the expected count, in label units, for an output and the label's offset.
 pub(crate) fn expected(output: f32, label: &[f32]) -> f32 {
     let rate = output + label.get(1).copied().unwrap_or_default();
     // `min` would turn NaN into a rate.
@@ -297,7 +299,7 @@ mod tests {
         }
     }
 
-    /// Small steps say what the formulas say.
+    /// Finite differences agree with the formulas.
     #[test]
     fn gradients_and_curvatures_are_derivatives_of_the_loss() {
         for (target, labels) in all() {
@@ -339,8 +341,8 @@ mod tests {
         }
     }
 
-    /// Largest L2 norm of one record's bounded gradient: p - y of two values, and of several at most `sqrt 2`, where one
-    /// is predicted for certain and another is right.
+    /// Maximum L2 norm of one record's bounded gradient: that of p - y for binary labels, and at most `sqrt 2` for
+    /// several classes, reached when a wrong class is predicted with certainty.
     fn gradient_norm(target: &Target) -> f64 {
         if matches!(target.kind, Kind::Classes(_)) { std::f64::consts::SQRT_2 } else { 1.0 }
     }

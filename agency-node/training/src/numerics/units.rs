@@ -1,6 +1,6 @@
-//! Factors of a microbatch's units.
+//! Clip factors for the units of a microbatch.
 //!
-//! Knows neither networks nor how norms are found.
+//! This module is independent of the network and of how norms are computed.
 
 use std::ops::Range;
 

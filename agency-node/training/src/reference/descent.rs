@@ -1,7 +1,7 @@
-//! Steps of plain gradient descent on a network whose weights stay in the kernels' order from one step to the next.
+//! Plain gradient descent that keeps the weights in the kernels' layout between steps.
 //!
-//! All in f32, as tensor libraries do it: no sum over records leaves here, so no bound on rounding counts on it. The same
-//! kernels as for gradients compute the steps; what is new is that weights move where they lie.
+//! All arithmetic is f32, as in tensor libraries. No sum over records leaves this module, so no rounding error bound
+//! depends on it. It uses the gradient kernels, and updates the weights in place.
 
 use pulp::{Arch, Simd, WithSimd};
 
@@ -15,24 +15,24 @@ use crate::numerics::mlp::MlpShape;
 use crate::numerics::target::Target;
 use crate::trainer::{Batches, TrainerError};
 
-/// Most records of a step: what they become in all layers is in memory at once.
+/// Maximum batch size, because a batch's activations in all layers are in memory at once.
 pub(super) const MOST_ROWS: usize = 256;
 
-/// A network on its way down.
+/// The state of a network during gradient descent.
 pub(super) struct Descent {
-    /// Where it began, which is where the next one often begins: all agencies of a round do.
+    /// The initial parameters and network. They are cached because all agencies of a round start from the same model.
     origin: (Vec<f32>, Network),
-    /// Whether that network has its first weights, which a sparse layer does without.
+    /// Whether `origin` has its first layer's weights loaded. The sparse path does not need them.
     has_first: bool,
     network: Network,
     pass: Pass,
-    /// Has the first layer's weights if most inputs are zeros.
+    /// Holds the first layer's weights if most inputs are zeros.
     first: SparseLayer,
     is_sparse: bool,
 }
 
 impl Descent {
-    /// From these parameters, in steps of up to so many records.
+    /// Starts a descent from `parameters` for batches of up to `rows` records.
     pub(super) fn new(shape: &MlpShape, target: &Target, parameters: &[f32], rows: usize) -> Self {
         let network = Network::new(shape, target, parameters, true);
         let origin = (parameters.to_vec(), network.clone());
@@ -40,7 +40,7 @@ impl Descent {
         Self { origin, has_first: true, network, pass, first, is_sparse: false }
     }
 
-    /// Begins again elsewhere, in the memory that is there.
+    /// Restarts from `parameters`, reusing the buffers.
     pub(super) fn restart(&mut self, shape: &MlpShape, parameters: &[f32], rows: usize) {
         if self.pass.capacity() < rows {
             self.pass = Pass::new(shape, rows);
@@ -55,10 +55,10 @@ impl Descent {
         self.network.copy_above_first_weights(network);
     }
 
-    /// Goes through the batches, a step along the mean gradient of each, and says in `parameters` where that leads.
+    /// Takes one step along the mean gradient of each batch, and writes the result to `parameters`.
     ///
     /// # Errors
-    /// Rows of another width, or a batch that there is no room for.
+    /// Rows of the wrong width, or a batch that exceeds the buffers' capacity.
     pub(super) fn run(
         &mut self,
         shape: &MlpShape,
@@ -77,7 +77,7 @@ impl Descent {
             return Ok(());
         };
         check(width, labels)?;
-        // The first batch stands for all: with few zeros nobody looks for them any more.
+        // The density of the first batch selects the sparse or the dense path for all batches.
         if self.first.inputs.count() <= labels.len() / each * width / 2 {
             self.begin(shape, true);
             self.step(None, labels, learning_rate);
@@ -99,7 +99,7 @@ impl Descent {
         Ok(())
     }
 
-    /// Gives the first layer's weights to whom they belong.
+    /// Loads the first layer's weights into the sparse or the dense layer.
     fn begin(&mut self, shape: &MlpShape, is_sparse: bool) {
         let (Some(own), Some(shape)) = (self.network.layers.first_mut(), shape.layers().first())
         else {
@@ -138,7 +138,7 @@ impl Descent {
         }
     }
 
-    /// Where it has come to.
+    /// Writes the current weights to the flat parameter vector.
     fn write(&self, shape: &MlpShape, parameters: &mut [f32]) {
         for (number, (layer, shape)) in self.network.layers.iter().zip(shape.layers()).enumerate() {
             let weight = &mut parameters[shape.weight.clone()];
@@ -154,7 +154,7 @@ impl Descent {
 /// Adds the gradients of some records, times a factor, to a layer.
 struct Move<'a> {
     layer: &'a mut Layer,
-    /// Has the weights and the inputs of a first layer, if most are zeros.
+    /// The first layer's weights and inputs, on the sparse path.
     first: Option<&'a mut SparseLayer>,
     inputs: &'a Panels<f32>,
     gradients: &'a mut Panels<f32>,
@@ -198,7 +198,7 @@ mod tests {
     use crate::trainer::Trainer as _;
     use tributary_job::family::{Mlp, ModelSpec};
 
-    /// Values three quarters of which are zeros, and whole columns of them.
+    /// Returns values of which three quarters are zero, including whole columns.
     fn mostly_zeros(count: usize, step: usize) -> Vec<f32> {
         let value = |i: usize| ((i + 31 * step) as f32 * 0.37).sin();
         (0..count).map(|i| if i % 3 > 0 || i % 7 > 4 { 0.0 } else { value(i) }).collect()
@@ -242,7 +242,7 @@ mod tests {
         }
     }
 
-    /// Against steps along the gradients that the trainer gives in f64, at sizes that end within and at a panel.
+    /// Compares with steps along the gradients that the trainer gives in f64, at sizes that end within and at a panel.
     #[test]
     fn steps_are_those_along_the_mean_gradient() {
         for (inputs, hidden, outputs, rows) in [

@@ -1,7 +1,7 @@
-//! What the last layer of a binary model is fed with: there a prediction is a weighted sum, and what moves it can be told.
+//! The inputs of a binary model's last layer. The logit is linear in them, so influences on it can be estimated.
 //!
-//! A pure function of layout, parameters and features, beside [`Trainer`](crate::Trainer): only fully connected networks
-//! have it. The bits are those of a prediction.
+//! This is a pure function of layout, parameters and features. It is not part of [`Trainer`](crate::Trainer), because
+//! only fully connected networks support it. Its probabilities are bit-identical to predictions.
 
 use super::NAME;
 use super::network::Network;
@@ -11,12 +11,12 @@ use crate::numerics::mlp::MlpShape;
 use crate::numerics::target::Target;
 use crate::trainer::{TrainerError, check_call};
 
-/// What the last layer gets of some records, and what the model says of them.
+/// The last layer's inputs and the predicted probabilities for a set of records.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct LastLayer {
-    /// The layer's inputs, row major; of a model without hidden layers its own.
+    /// The layer's inputs, row major; without hidden layers these are the features.
     pub inputs: Vec<f32>,
-    /// Inputs of a record.
+    /// Number of inputs per record.
     pub width: usize,
     /// The predicted probability of each record.
     pub probabilities: Vec<f32>,
@@ -29,7 +29,7 @@ impl LastLayer {
     }
 }
 
-/// Feeds a network of one logit with some records.
+/// Runs a binary network on `features`, and returns its last layer's inputs and its predictions.
 ///
 /// # Errors
 /// Parameters or features of another length, too many records, or a network of several logits.
@@ -40,7 +40,7 @@ pub fn last_layer(
 ) -> Result<LastLayer, TrainerError> {
     check_call(shape.dimension(), shape.inputs(), parameters, features)?;
     let (Some(last), 1) = (shape.layers().last(), shape.outputs()) else {
-        let what = "say what one logit is made of";
+        let what = "decompose a single logit";
         return Err(TrainerError::Unsupported { trainer: NAME, what });
     };
     let (width, records) = (last.inputs, features.len());
@@ -112,6 +112,6 @@ mod tests {
         assert!(last_layer(&shape, &[0.0; 3], features).is_err());
         let (_, classes) = model(&[], 2);
         let error = last_layer(&classes, &[0.0; 8], features).unwrap_err().to_string();
-        assert!(error.contains("one logit"), "{error}");
+        assert!(error.contains("single logit"), "{error}");
     }
 }

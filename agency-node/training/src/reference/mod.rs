@@ -1,9 +1,9 @@
 //! The reference trainer: fully connected networks in plain Rust.
 //!
-//! It defines what other trainers must compute, and trains every fully connected network at nodes and in
-//! simulations. Forward and backward run in f32, the sums over records in f64. A row's bits do not depend on
-//! its place or its neighbours, and no bit on the number of threads: those take whole microbatches while
-//! gradients are computed, and parts of the coordinates while they are added up.
+//! It defines what other trainers must compute, and trains every fully connected network at nodes and in simulations.
+//! Forward and backward run in f32, the sums over records in f64. A row's bits do not depend on its position or on
+//! other rows. Results do not depend on the thread count either: threads split the microbatches to compute gradients,
+//! and split the coordinates to sum them.
 
 mod descent;
 mod images;
@@ -53,7 +53,7 @@ pub struct ReferenceTrainer {
     descent: KeptDescent,
 }
 
-/// The memory of the last descent, for the next one. A copy of it is empty, and it shows nothing of what lies in it.
+/// The buffers of the last descent, for reuse. A clone is empty, and `Debug` hides the contents.
 #[derive(Default)]
 struct KeptDescent(Option<Descent>);
 
@@ -70,7 +70,7 @@ impl fmt::Debug for KeptDescent {
 }
 
 impl ReferenceTrainer {
-    /// A trainer for a model of such data, on one thread.
+    /// Creates a single-threaded trainer with the dimensions and objective of `data`.
     pub fn of(model: &ModelSpec, data: &DataSpec) -> Self {
         let plain = Self::new(model, data.input_width(), data.output_width());
         Self { target: Target::of(data).unwrap_or_else(|| plain.target.clone()), ..plain }
@@ -88,7 +88,7 @@ impl ReferenceTrainer {
         }
     }
 
-    /// The same with up to so many threads in each call. They change no bit of any result.
+    /// Sets the maximum number of threads per call. Results are bit-identical for any number.
     #[must_use]
     pub fn with_threads(self, threads: NonZeroUsize) -> Self {
         Self { threads, ..self }
@@ -150,7 +150,7 @@ impl ReferenceTrainer {
     }
 }
 
-/// Adds the weighted gradients of microbatches, in their order, on as many threads as there are scratches.
+/// Adds the weighted gradients of microbatches, in their order, with one thread per scratch buffer.
 fn add(passes: &[Pass], scratches: &mut [Vec<Column>], sums: &mut [LayerSum]) {
     let threads = scratches.len();
     let mut pieces: Vec<_> = scratches.iter_mut().map(|scratch| (scratch, Vec::new())).collect();
@@ -223,7 +223,7 @@ impl Trainer for ReferenceTrainer {
         };
         descent.run(&self.shape, batches, learning_rate, parameters)?;
         self.descent.0 = Some(descent);
-        // Without a way out in the middle, which would keep it from being done many at a time.
+        // A fold has no early exit, so the compiler can vectorise it.
         match parameters.iter().fold(true, |fine, value| fine & value.is_finite()) {
             true => Ok(true),
             false => Err(TrainerError::NonFinite),

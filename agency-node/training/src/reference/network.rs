@@ -8,7 +8,7 @@ use crate::numerics::target::Target;
 #[derive(Debug, Clone)]
 pub(super) struct Network {
     pub(super) layers: Vec<Layer>,
-    /// What the last one's outputs are trained to say.
+    /// The objective of the last layer's outputs.
     pub(super) target: Target,
 }
 
@@ -19,12 +19,12 @@ pub(super) struct Layer {
     pub(super) forward: Panels<f32>,
     /// b as one row.
     pub(super) bias: Panels<f32>,
-    /// W, `[outputs, inputs]`, where gradients go further down.
+    /// W, `[outputs, inputs]`, if gradients are propagated to an earlier layer.
     pub(super) backward: Option<Panels<f32>>,
 }
 
 impl Layer {
-    /// Takes other weights, `[outputs, inputs]`, in the memory that is there.
+    /// Overwrites the weights in place from `[outputs, inputs]`.
     pub(super) fn fill(&mut self, weight: &[f32]) {
         self.forward.fill_transposed(weight);
         if let Some(backward) = &mut self.backward {
@@ -59,7 +59,7 @@ impl Network {
         Self { layers, target: target.clone() }
     }
 
-    /// Takes the parameters of a network of the same shape, in the memory that is there, all but the first weights.
+    /// Copies all parameters except the first layer's weights in place from a network of the same shape.
     pub(super) fn copy_above_first_weights(&mut self, other: &Self) {
         for (number, (layer, other)) in self.layers.iter_mut().zip(&other.layers).enumerate() {
             if number > 0 {
@@ -72,7 +72,7 @@ impl Network {
         }
     }
 
-    /// Takes other parameters, in the memory that is there, all but the first weights.
+    /// Overwrites all parameters except the first layer's weights in place.
     pub(super) fn overwrite_above_first_weights(&mut self, shape: &MlpShape, parameters: &[f32]) {
         for (number, (layer, shape)) in self.layers.iter_mut().zip(shape.layers()).enumerate() {
             if number > 0 {

@@ -1,7 +1,7 @@
 //! Squared norms of records' and units' gradients in f64, from the layers' inputs and output gradients.
 //!
-//! Plain loops over a row or a pair of rows in a fixed order, so that the bits cannot depend on where a
-//! unit stands. The product of two f32 is exact in f64, with or without fused addition.
+//! Plain loops over a row or a pair of rows in a fixed order, so that the bits cannot depend on a unit's position. The
+//! product of two f32 is exact in f64, with or without fused addition.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use std::ops::Range;
@@ -10,20 +10,19 @@ use pulp::{Arch, Simd, WithSimd};
 
 use super::panels::{LANES, Panels};
 
-/// Rows that are worked on side by side. Matrices need as many beyond the last that is asked about; what
-/// they hold does not matter.
+/// Number of rows processed together. Matrices need this many padding rows, whose contents are ignored.
 pub(super) const BESIDE: usize = 8;
 
 /// Sums per row, one register of 512 bits.
 const PARTS: usize = 8;
 
-/// Adds each record's squared gradient norm by one linear layer with bias, `|g|^2 (|a|^2 + 1)` (Goodfellow
+/// Adds each record's squared gradient norm for one linear layer with bias, `|g|^2 (|a|^2 + 1)` (Goodfellow
 /// 2015), to `out`.
 pub(super) fn add_squared_norms(inputs: &Panels<f32>, gradients: &Panels<f32>, out: &mut [f64]) {
     Arch::new().dispatch(Records { inputs, gradients, out });
 }
 
-/// Squared norm of a unit's summed gradient by one linear layer with bias: `sum_ij (g_i . g_j)(a_i . a_j +
+/// Squared norm of a unit's summed gradient for one linear layer with bias: `sum_ij (g_i . g_j)(a_i . a_j +
 /// 1)`. Rounding may leave it below zero or off by what
 /// [`ClipNorm::factor_of_sum`](crate::numerics::clipping::ClipNorm::factor_of_sum) allows for.
 pub(super) fn squared_sum(
@@ -138,7 +137,7 @@ mod tests {
             let (mut inputs, mut gradients) =
                 (Panels::new(12 + BESIDE, 19), Panels::new(12 + BESIDE, 3));
             for (matrix, values) in [(&mut inputs, a), (&mut gradients, g)] {
-                // What lies beyond must not matter.
+                // Padding rows must not affect the result.
                 matrix.fill(&vec![f32::NAN; (12 + BESIDE) * values.len() / 12]);
                 matrix.fill(values);
             }

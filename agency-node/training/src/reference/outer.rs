@@ -1,13 +1,13 @@
-//! Sums of outer products, of which gradients by weights are made.
+//! Sums of outer products, which form the weight gradients.
 //!
-//! Added in f32 to what is there, record by record or position by position, in their order.
+//! Products are accumulated in f32, in the order of the records or positions.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};
 
 use super::panels::{LANES, Lanes, Panels};
 
-/// [`add_products`], for whoever has no registers at hand.
+/// Calls [`add_products`] with the instruction set detected at run time.
 pub(super) fn accumulate(
     left: &Panels<f32>,
     right: &Panels<f32>,
@@ -55,7 +55,7 @@ pub(super) fn add_products<S: Simd>(
     }
 }
 
-/// The part of ROWS records in one panel; returns their number. Their gradients stay in the registers.
+/// Accumulates `ROWS` records into one panel and returns `ROWS`. Their gradients stay in registers.
 #[inline(always)]
 fn strip<S: Simd, const ROWS: usize, const PARTS: usize>(
     simd: S,

@@ -1,7 +1,7 @@
-//! Matrices in panels of sixteen columns, the order in which the kernels read them.
+//! Matrices stored in panels of sixteen columns, the layout that the SIMD kernels read.
 //!
-//! Knows no arithmetic. Lanes beyond the last column are zeros at first; whoever computes into a matrix leaves
-//! there what the zeros of its arguments give.
+//! Padding lanes beyond the last column start as zeros. Kernels also write these lanes, with whatever follows from the
+//! padding of their arguments.
 
 /// Columns of a panel: one register of 512 bits, two of 256.
 pub(super) const LANES: usize = 16;
@@ -26,7 +26,7 @@ impl<T: Copy + Default> Panels<T> {
         Self { values, rows, width }
     }
 
-    /// Takes another size, in the memory that is there: zeros, if it is another one.
+    /// Resizes the matrix, reusing its allocation. It is zeroed if the shape changes.
     pub(super) fn fit(&mut self, rows: usize, width: usize) {
         if (self.rows, self.width) != (rows, width) {
             self.values.clear();
@@ -46,7 +46,7 @@ impl<T: Copy + Default> Panels<T> {
         self.width
     }
 
-    /// Memory that its numbers take.
+    /// Size of the values in bytes.
     pub(super) fn bytes(&self) -> usize {
         size_of_val(&self.values[..])
     }
@@ -63,7 +63,7 @@ impl<T: Copy + Default> Panels<T> {
         &self.values[number * self.rows..(number + 1) * self.rows]
     }
 
-    /// As [`Panels::panel`], to be written.
+    /// As [`Panels::panel`], but mutable.
     #[inline]
     pub(super) fn panel_mut(&mut self, number: usize) -> &mut [Lanes<T>] {
         &mut self.values[number * self.rows..(number + 1) * self.rows]
@@ -74,12 +74,12 @@ impl<T: Copy + Default> Panels<T> {
         self.values.chunks_exact(self.rows.max(1))
     }
 
-    /// As [`Panels::panels`], to be written.
+    /// As [`Panels::panels`], but mutable.
     pub(super) fn panels_mut(&mut self) -> impl ExactSizeIterator<Item = &mut [Lanes<T>]> {
         self.values.chunks_exact_mut(self.rows.max(1))
     }
 
-    /// Becomes a copy of another matrix, in the memory that is there.
+    /// Copies another matrix's shape and values, reusing the allocation.
     pub(super) fn copy_from(&mut self, other: &Self) {
         self.values.clone_from(&other.values);
         (self.rows, self.width) = (other.rows, other.width);
@@ -141,7 +141,7 @@ impl<T: Copy + Default> Panels<T> {
         &self.values[panel * self.rows + row].0
     }
 
-    /// As [`Panels::lanes`], to be written.
+    /// As [`Panels::lanes`], but mutable.
     #[inline(always)]
     pub(super) fn lanes_mut(&mut self, panel: usize, row: usize) -> &mut [T; LANES] {
         &mut self.values[panel * self.rows + row].0

@@ -1,7 +1,7 @@
-//! One microbatch through the network and back, with the weight that each record gets.
+//! The forward and backward pass of one microbatch, and the weight (clip factor) of each record.
 //!
-//! The buffers are kept from one microbatch to the next; nothing is read that was not written for the
-//! present one. Knows neither threads nor the sums over microbatches.
+//! Buffers are reused between microbatches, but stale values are never read. Threading and sums over microbatches are
+//! left to the caller.
 #![expect(clippy::manual_memcpy, reason = "calls between loops take sums out of the registers")]
 
 use std::convert::Infallible;
@@ -19,10 +19,10 @@ use crate::numerics::clipping::Weighting;
 use crate::numerics::mlp::{LinearShape, MlpShape};
 use crate::numerics::units::{Weights, weights};
 
-/// What is computed of a microbatch.
+/// Activations and gradients of a microbatch.
 pub(super) struct Pass {
     capacity: usize,
-    /// Number of its records.
+    /// Number of records in the current microbatch.
     pub(super) rows: usize,
     /// Units without a finite gradient.
     pub(super) non_finite: usize,
@@ -34,20 +34,20 @@ pub(super) struct Pass {
     logits: Vec<f32>,
 }
 
-/// What is computed of a microbatch in one layer.
+/// Activations and gradients of a microbatch in one layer.
 pub(super) struct LayerPass {
     /// The layer's input, `[rows, inputs]`; zeros where a record has no weight.
     pub(super) inputs: Panels<f32>,
-    /// Gradient of each record's loss by the layer's output, `[rows, outputs]`.
+    /// Gradient of each record's loss with respect to the layer's output, `[rows, outputs]`.
     pub(super) gradients: Panels<f32>,
-    /// The same times the record's weight.
+    /// `gradients` times each record's weight.
     pub(super) weighted: Panels<f64>,
-    /// The sum of the latter over the records: the bias's gradient.
+    /// The bias gradient: `weighted` summed over the records.
     pub(super) bias: Vec<Lanes<f64>>,
 }
 
 impl Pass {
-    /// Room for microbatches of so many records.
+    /// Allocates buffers for microbatches of up to `rows` records.
     pub(super) fn new(shape: &MlpShape, rows: usize) -> Self {
         let capacity = rows + BESIDE;
         let layer = |layer: &LinearShape| LayerPass {
@@ -67,12 +67,12 @@ impl Pass {
         }
     }
 
-    /// Most records of a microbatch that it has room for.
+    /// Maximum number of records per microbatch.
     pub(super) fn capacity(&self) -> usize {
         self.capacity
     }
 
-    /// Bytes that it takes, about.
+    /// Approximate size of the buffers in bytes.
     pub(super) fn bytes(shape: &MlpShape, rows: usize) -> usize {
         let padded = |width: usize| width.next_multiple_of(LANES);
         let layer = |layer: &LinearShape| {
@@ -82,7 +82,7 @@ impl Pass {
         (rows + BESIDE) * shape.layers().iter().map(layer).sum::<usize>()
     }
 
-    /// What the outputs say, row major: see [`Target::say`](crate::Target::say).
+    /// Writes the predictions, row major: see [`Target::say`](crate::Target::say).
     pub(super) fn predict(&mut self, network: &Network, rows: Rows<'_>, out: &mut [f32]) {
         self.forward(network, rows);
         let Some(LayerPass { gradients: logits, .. }) = self.layers.last() else { return };
@@ -92,13 +92,13 @@ impl Pass {
         }
     }
 
-    /// The gradients of each layer's outputs, without any weight.
+    /// Computes the unweighted gradients with respect to each layer's outputs.
     pub(super) fn gradients(&mut self, network: &Network, rows: Rows<'_>, labels: &[f32]) {
         self.forward(network, rows);
         self.backward(network, labels);
     }
 
-    /// As [`Pass::gradients`], with a first layer that has the records' inputs itself.
+    /// As [`Pass::gradients`], with a sparse first layer that holds the inputs.
     pub(super) fn gradients_above(
         &mut self,
         first: &SparseLayer,
@@ -115,7 +115,7 @@ impl Pass {
         self.backward(network, labels);
     }
 
-    /// Gradients and weights of the records of a microbatch.
+    /// Computes the gradients of a microbatch and multiplies them by the records' weights.
     pub(super) fn learn(&mut self, network: &Network, batch: &Batch<'_>, weighting: Weighting) {
         self.gradients(network, batch.rows(), batch.labels());
         let weights = self.weights(batch, weighting);
@@ -123,7 +123,7 @@ impl Pass {
         self.layers.iter_mut().for_each(|layer| layer.weigh(&weights.rows));
     }
 
-    /// Inputs of all layers, and the logits where the last layer's gradients will be.
+    /// Computes every layer's inputs, and stores the logits in the last layer's gradient buffer.
     fn forward(&mut self, network: &Network, rows: Rows<'_>) {
         self.rows = rows.len();
         if let Some(first) = self.layers.first_mut() {
@@ -132,7 +132,7 @@ impl Pass {
         self.forward_from(0, network);
     }
 
-    /// The same from a layer on that has its inputs.
+    /// Continues the forward pass from layer `first`, whose inputs are already set.
     fn forward_from(&mut self, first: usize, network: &Network) {
         for (number, layer) in network.layers.iter().enumerate().skip(first) {
             let [own, above @ ..] = &mut self.layers[number..] else { break };
@@ -184,7 +184,7 @@ impl Pass {
     }
 }
 
-/// Where a layer's outputs go, and what is done to them: into the next layer, or where the last one's gradients will be.
+/// Returns a layer's activation and output buffer: the next layer's inputs, or the last layer's gradient buffer.
 fn outputs<'a>(
     own: &'a mut LayerPass,
     above: &'a mut [LayerPass],

@@ -1,9 +1,8 @@
-//! The product of two matrices in f32, from which forward and backward are made.
+//! The f32 matrix product used by the forward and backward passes.
 //!
-//! Each element is one chain of multiplications and additions over the inner dimension, first to last,
-//! whatever else is computed beside it: a row has the same bits in every place, alone and in company.
-//! Compiled for each instruction set and chosen when the program runs; without fused multiplication and
-//! addition the last digits differ.
+//! Each element is accumulated over the inner dimension in a fixed order, so a row's result is bit-identical at any
+//! position and in any batch. The kernel is compiled for each instruction set and selected at run time. Without fused
+//! multiply-add, the last digits differ.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};
@@ -13,13 +12,13 @@ use super::panels::{LANES, Lanes, Panels};
 /// Rows of the right side that stay in the cache while all rows of the left side pass.
 const DEPTH: usize = 16 * LANES;
 
-/// What is done to each element once its sum is complete.
+/// An elementwise operation applied to the finished product.
 #[derive(Clone, Copy)]
 pub(super) enum After<'a> {
     Nothing,
-    /// ReLU. NaN passes: a broken record must stay visible.
+    /// ReLU. NaN propagates, so that a non-finite record is detected.
     Rectify,
-    /// The gradient of ReLU: zero where its output, here, is zero.
+    /// The backward pass of ReLU: zero wherever the given forward output is zero.
     Cut(&'a Panels<f32>),
 }
 
@@ -42,7 +41,7 @@ pub(super) fn add_product(left: &Panels<f32>, right: &Panels<f32>, out: &mut Pan
     Arch::new().dispatch(Product { left, right, start: None, adds: true, after, rows, out });
 }
 
-/// Does to the first `rows` rows what [`product`] does after it.
+/// Applies only the epilogue of [`product`] to the first `rows` rows.
 pub(super) fn finish_rows(after: After<'_>, rows: usize, out: &mut Panels<f32>) {
     struct Finish<'a>(After<'a>, usize, &'a mut Panels<f32>);
     impl WithSimd for Finish<'_> {
@@ -74,7 +73,7 @@ impl WithSimd for Product<'_> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        // Rows of a tile, whose sums stay in the registers, and registers of a panel's row.
+        // The constants are the rows per register tile and the registers per panel row.
         match S::F32_LANES {
             16 => self.run::<S, 16, 1>(simd),
             8 => self.run::<S, 6, 2>(simd),
@@ -102,8 +101,8 @@ impl Product<'_> {
                     let left = (left, first / LANES, row);
                     row += match out.len() {
                         n if n >= ROWS => tile::<S, ROWS, PARTS>(simd, left, right, start, out),
-                        // A sum waits for its last step: one row takes as long as eight, so the rest of a short text
-                        // goes into few tiles.
+                        // Each sum is latency bound, so one row takes as long as eight. Cover the remaining rows with
+                        // few tiles.
                         14.. if ROWS > 14 => tile::<S, 14, PARTS>(simd, left, right, start, out),
                         12.. if ROWS > 12 => tile::<S, 12, PARTS>(simd, left, right, start, out),
                         10.. if ROWS > 10 => tile::<S, 10, PARTS>(simd, left, right, start, out),
@@ -187,7 +186,7 @@ fn parts<S: Simd, const PARTS: usize>(simd: S, lanes: &[f32; LANES]) -> [S::f32s
     }
 }
 
-/// Does what remains to be done to one panel.
+/// Applies the epilogue to one panel.
 #[inline(always)]
 fn finish<S: Simd>(simd: S, after: After<'_>, number: usize, out: &mut [Lanes<f32>]) {
     let zero = simd.splat_f32s(0.0);
@@ -276,7 +275,7 @@ mod tests {
         assert_eq!(rows(&out, 5, 1), [0.0, 0.0, 0.0, 2.0, 0.0]);
     }
 
-    /// What sensitivity rests on.
+    /// The sensitivity bound relies on this property.
     #[test]
     fn a_row_has_the_same_bits_in_every_place() {
         for (inner, width) in [(1, 9), (8, 1), (9, 17), (17, 7), (85, 64), (270, 8)] {

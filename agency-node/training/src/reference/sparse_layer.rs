@@ -1,8 +1,7 @@
-//! The first layer of a network on its way down, while most inputs are zeros: categories, and the margins of pictures.
+//! The first layer during gradient descent on mostly zero inputs, such as one-hot categories and image margins.
 //!
-//! Its weights lie input by input here, and those of an input that is zero in a record are neither read nor moved for it.
-//! What is left out are products with zeros: all others are added in the order of the other kernels, so no bit changes
-//! while all numbers are finite.
+//! Weights are stored by input, and those of a zero input are neither read nor updated. All other products are added in
+//! the order of the dense kernels, so results are bit-identical while all values are finite.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};
@@ -10,26 +9,26 @@ use pulp::{Arch, Simd, WithSimd};
 use super::panels::{LANES, Lanes, Panels};
 use tributary_data::sparse::{SparseRow, SparseRows};
 
-/// Such a layer.
+/// A linear layer with sparse inputs.
 #[derive(Default)]
 pub(super) struct SparseLayer {
     /// `[inputs, outputs]`, row by row.
     weights: Vec<Lanes<f32>>,
-    /// Those that they begin with, as long as these are the same.
+    /// Cached initial weights, valid until the initial parameters change.
     origin: Vec<Lanes<f32>>,
-    /// Places of a row: its outputs, sixteen at a time.
+    /// Number of panels per row, each of sixteen outputs.
     width: usize,
-    /// Those of a batch.
+    /// The inputs of the current batch.
     pub(super) inputs: SparseRows,
 }
 
 impl SparseLayer {
-    /// It will begin with other weights.
+    /// Invalidates the cached initial weights.
     pub(super) fn forget(&mut self) {
         self.origin.clear();
     }
 
-    /// Begins with these weights, `[outputs, inputs]`, which are looked at if it has forgotten them.
+    /// Resets the layer to its initial weights. `weights`, `[outputs, inputs]`, is read only if none are cached.
     pub(super) fn begin(&mut self, weights: &[f32], inputs: usize) {
         if self.origin.is_empty() {
             self.width = (weights.len() / inputs).div_ceil(LANES);
@@ -44,7 +43,7 @@ impl SparseLayer {
         self.weights.clone_from(&self.origin);
     }
 
-    /// Says where they are now, `[outputs, inputs]`.
+    /// Writes the current weights as `[outputs, inputs]`.
     pub(super) fn end(&self, weights: &mut [f32], inputs: usize) {
         /// Rows that stay in the cache while their columns are read.
         const BLOCK: usize = 32;
@@ -62,14 +61,14 @@ impl SparseLayer {
         }
     }
 
-    /// What the layer gives for each record, with this bias.
+    /// Computes the layer's output for each record, with the given bias.
     pub(super) fn forward(&self, bias: &Panels<f32>, out: &mut Panels<f32>) {
         let Self { weights, width, inputs, .. } = self;
         let work = Forward { weights, width: *width, bias, out };
         Arch::new().dispatch(Through { inputs, width: *width, work });
     }
 
-    /// Moves the weights by the products of the inputs and what is given for each output, `[records, outputs]`.
+    /// Adds the outer products of the inputs and the scaled output gradients, `[records, outputs]`, to the weights.
     pub(super) fn step(&mut self, moves: &Panels<f32>) {
         let Self { weights, width, inputs, .. } = self;
         let work = Step { weights, width: *width, moves };
@@ -77,7 +76,7 @@ impl SparseLayer {
     }
 }
 
-/// What is done with a record's inputs and so many places of the outputs, which stay in the registers.
+/// A kernel over one record's inputs and `PLACES` output panels, which stay in registers.
 trait Work {
     fn run<S: Simd, const PLACES: usize, const PARTS: usize>(
         &mut self,
@@ -88,7 +87,7 @@ trait Work {
     );
 }
 
-/// Goes through all records and places.
+/// Runs a kernel on all records and output panels.
 struct Through<'a, W> {
     inputs: &'a SparseRows,
     width: usize,
@@ -100,7 +99,7 @@ impl<W: Work> WithSimd for Through<'_, W> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        // Places at a time, and registers for one.
+        // The constants are the panels per kernel call and the registers per panel.
         match S::F32_LANES {
             16 => self.run::<S, 8, 1>(simd),
             8 => self.run::<S, 4, 2>(simd),
@@ -165,7 +164,7 @@ impl Work for Forward<'_> {
     }
 }
 
-/// The weights of the inputs move by what is given for the outputs, times the inputs.
+/// The weight update: adds each input times the scaled output gradients.
 struct Step<'a> {
     weights: &'a mut [Lanes<f32>],
     width: usize,
@@ -196,7 +195,7 @@ impl Work for Step<'_> {
     }
 }
 
-/// Some places of a row.
+/// Loads `PLACES` panels of a row into registers.
 #[inline(always)]
 fn load<S: Simd, const PLACES: usize, const PARTS: usize>(
     simd: S,

@@ -1,8 +1,8 @@
 //! Sums of weighted gradients over records, in f64.
 //!
-//! A layer's is `sum_i (f_i g_i) a_i^T`, without any record's gradient in memory: from zero over the rows of
-//! a microbatch, then added to the total, as [`float_error`](crate::float_error()) assumes. Each coordinate is
-//! a chain of its own, so it does not matter which thread makes which.
+//! A layer's sum is `sum_i (f_i g_i) a_i^T`, computed without materialising per-record gradients. Each microbatch is
+//! summed from zero and then added to the total, as [`float_error`](crate::float_error()) assumes. Coordinates are
+//! summed independently, so their assignment to threads does not affect the result.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};
@@ -13,7 +13,7 @@ use crate::numerics::mlp::LinearShape;
 
 /// Inputs of a strip: one register of 512 bits, two of 256.
 pub(super) const WIDTH: usize = 8;
-/// Strips of inputs that are worked on together, and rows: what they take stays in the fastest cache.
+/// Number of strips (and, below, of rows) processed together, chosen to fit the L1 cache.
 const CHUNK: usize = 4;
 const ROWS: usize = 64;
 
@@ -25,7 +25,7 @@ pub(super) struct Strip([f64; WIDTH]);
 /// The rows of a strip of a layer's inputs, in f64.
 pub(super) type Column = [Strip; MICROBATCH];
 
-/// The sum of one layer's weights: for each strip of inputs all outputs.
+/// The sum of one layer's weight gradients, ordered by input strip and then by output.
 #[derive(Debug, Clone)]
 pub(super) struct LayerSum {
     strips: Vec<Strip>,
@@ -41,19 +41,19 @@ pub(super) struct Share<'a> {
     strips: &'a mut [Strip],
 }
 
-/// Room for a thread's work.
+/// Allocates one thread's scratch buffer.
 pub(super) fn scratch() -> Vec<Column> {
     vec![[Strip([0.0; WIDTH]); MICROBATCH]; CHUNK]
 }
 
 impl LayerSum {
-    /// The sum of nothing.
+    /// Returns a sum of zeros.
     pub(super) fn new(shape: &LinearShape) -> Self {
         let strips = vec![Strip([0.0; WIDTH]); shape.inputs.div_ceil(WIDTH) * shape.outputs];
         Self { strips, inputs: shape.inputs, outputs: shape.outputs }
     }
 
-    /// About equal parts, `count` at most.
+    /// Splits the sum into at most `count` nearly equal parts.
     pub(super) fn shares(&mut self, layer: usize, count: usize) -> impl Iterator<Item = Share<'_>> {
         let (outputs, strips) = (self.outputs.max(1), self.inputs.div_ceil(WIDTH));
         let each = strips.div_ceil(count.max(1)).max(1);
@@ -98,7 +98,7 @@ impl WithSimd for Outer<'_, '_> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        // Outputs of a tile, whose sums stay in the registers, and registers of a strip.
+        // The constants are the outputs per register tile and the registers per strip.
         match S::F64_LANES {
             8 => self.run::<S, 16, 1>(simd),
             4 => self.run::<S, 6, 2>(simd),
@@ -166,8 +166,8 @@ fn widen<S: Simd>(simd: S, inputs: &Panels<f32>, strip: usize, out: &mut [Strip]
     }
 }
 
-/// Values in f64 times a factor. The multiplication is one of whole registers, so that the compiler does not
-/// take to gathering columns.
+/// Converts values to f64 and multiplies them by `factor`. The explicit SIMD multiplication keeps the compiler from
+/// emitting column gathers.
 #[inline(always)]
 pub(super) fn store_wide<S: Simd>(
     simd: S,

@@ -1,6 +1,6 @@
-//! Work side by side.
+//! A fork-join helper on scoped threads.
 
-/// Does each piece of work on a thread of its own, the first one on this one, and returns when all are done.
+/// Runs `work` on each piece in its own thread, the first in the calling thread, and waits for all.
 pub(super) fn run_in_parallel<T: Send>(
     pieces: impl IntoIterator<Item = T>,
     work: impl Fn(T) + Sync,

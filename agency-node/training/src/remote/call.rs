@@ -1,6 +1,6 @@
-//! What a trainer program is asked, and what it answers.
+//! The requests and responses of the trainer protocol.
 //!
-//! A call carries everything that its answer depends on, so any process can answer it, again if need be.
+//! Each call is self-contained, so any process can answer it, and it can be retried.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -15,19 +15,19 @@ use crate::cache::CacheStatus;
 use crate::compute::Compute;
 use crate::trainer::TrainerError;
 
-/// Changes whenever one end would misread what the other sends: both ends are installed together, and a program of another
-/// version is refused.
+/// The protocol version, which changes with every incompatible change. Both ends are installed together, and a mismatch
+/// is refused.
 pub(super) const VERSION: u32 = 4;
 
 /// The first frame that a program gets.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Start {
     pub(super) version: u32,
-    /// What it may use of this machine.
+    /// The compute resources that the program may use.
     pub(super) compute: Compute,
     /// The folder of base models; the only files that it will ever read.
     pub(super) assets: Option<PathBuf>,
-    /// What the transformers trainer gives up.
+    /// The sandbox restrictions for the transformers trainer.
     #[serde(default)]
     pub(super) confinement: Confinement,
     /// Which of the visible GPUs the transformers trainer uses.
@@ -38,21 +38,21 @@ pub(super) struct Start {
 /// The answer to [`Start`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Started {
-    /// It is ready.
+    /// The program is ready.
     Ready {
-        /// What it computes on, in words.
+        /// A description of the compute device.
         device: String,
-        /// What it has given up, in words.
+        /// A description of the sandbox restrictions in effect.
         sandbox: String,
         /// The GPUs that the transformers trainer can use.
         #[serde(default)]
         gpus: usize,
     },
-    /// It cannot work, and why.
+    /// The program failed to start, for the given reason.
     Failed(String),
 }
 
-/// A network: what a trainer is made from.
+/// The description from which a trainer is built.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Network {
     /// Family and size.
@@ -60,28 +60,28 @@ pub struct Network {
     pub model: ModelSpec,
     /// Inputs of a row.
     pub inputs: usize,
-    /// Logits.
+    /// Number of outputs.
     pub outputs: usize,
     /// The same model as the transformers trainer reads it; absent for the libtorch trainer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adapters: Option<Box<AdapterRequest>>,
 }
 
-/// The most memory that a trainer program has used.
+/// The peak memory use of a trainer program.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     /// Resident bytes of the process.
     pub host_bytes: u64,
-    /// Bytes reserved on its GPU, if it uses one and can tell.
+    /// Bytes reserved on its GPU, if it uses one and can measure them.
     pub gpu_bytes: Option<u64>,
 }
 
-/// One call; its numbers follow in the order of the fields.
+/// The header of a call. Its arrays follow in the order of the length fields.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Call {
     pub(super) network: Network,
     pub(super) method: Method,
-    /// Whether windows may be computed together; a program that does not know this computes each by itself.
+    /// Whether windows may be batched. A program that ignores this field computes each separately.
     #[serde(default)]
     pub(super) batched: bool,
     /// Whether the call may add records to the trainer's cache. Each call says so, since jobs can share a trainer.
@@ -92,7 +92,7 @@ pub(super) struct Call {
     pub(super) parameters: usize,
     /// Number of feature values, f32.
     pub(super) values: usize,
-    /// Values of a row.
+    /// Number of values per row.
     pub(super) width: usize,
     /// Number of labels, f32.
     pub(super) labels: usize,
@@ -103,13 +103,13 @@ pub(super) struct Call {
 /// The methods of [`Trainer`](crate::Trainer).
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(super) enum Method {
-    /// Only makes the network.
+    /// Builds the network and computes nothing.
     Open,
     Clipped {
         clip_norm: f64,
     },
     Sum,
-    /// Steps of plain gradient descent, a batch for each of the units.
+    /// Plain gradient descent. The unit lengths give the batch sizes.
     Descend {
         learning_rate: f32,
     },
@@ -118,11 +118,11 @@ pub(super) enum Method {
     EventLosses,
     NextLogits,
     CacheStatus,
-    /// Only the transformers trainer is asked this.
+    /// Reports peak memory use. Only the transformers trainer supports it.
     Usage,
 }
 
-/// What a call gives; its numbers follow.
+/// The header of a response, which its values follow.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum Answer {
     Opened {
@@ -130,28 +130,28 @@ pub(super) enum Answer {
         outputs: usize,
         window_tokens: usize,
     },
-    /// So many f64.
+    /// Followed by `length` f64 values.
     Sum {
         length: usize,
         non_finite: usize,
         within: usize,
     },
-    /// So many f32.
+    /// Followed by `length` f32 values.
     Numbers {
         length: usize,
     },
-    /// So many times three f64: nats, tokens, right ones.
+    /// Followed by `length` triples of f64: loss in nats, tokens and correct tokens.
     Losses {
         length: usize,
     },
     Cache(Option<CacheStatus>),
     Usage(Usage),
-    /// The call goes on, and another answer follows. The caller's time limit starts again.
+    /// The call is still running, and another response follows. This resets the caller's timeout.
     Progress,
     Refused(Refusal),
 }
 
-/// A [`TrainerError`] that the caller cannot find by itself.
+/// A [`TrainerError`] that the caller cannot detect before the call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Refusal {
     NonFinite,

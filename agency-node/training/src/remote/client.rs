@@ -1,7 +1,7 @@
-//! A trainer whose work another process does.
+//! A trainer that delegates to another process.
 //!
-//! It checks what it is asked before anything crosses, and what comes back before anybody counts on it: a sum
-//! of clipped gradients can be no longer than its units and the clip norm allow. Knows no process.
+//! It validates arguments before sending them and responses before returning them: the norm of a clipped sum cannot
+//! exceed the number of units times the clip norm. Process management is in `program`.
 
 use std::io::{self, ErrorKind, Read};
 use std::num::NonZeroUsize;
@@ -24,13 +24,13 @@ use super::descent::Packed;
 use super::program::Process;
 use super::{NAME, frame};
 
-/// What the L2 norm of a sum may exceed its bound by: more than all roundings on the way.
+/// Relative tolerance on the norm bound of a sum. It exceeds all rounding errors.
 const SLACK: f64 = 1e-3;
 
-/// Frames of a call besides one report of progress for each row.
+/// Number of frames allowed per call in addition to one progress report per row.
 const MAX_LOADING_REPORTS: usize = 16;
 
-/// A network at a trainer program.
+/// The client for one network in a trainer program.
 #[derive(Debug)]
 pub struct RemoteTrainer {
     process: Arc<Process>,
@@ -41,7 +41,7 @@ pub struct RemoteTrainer {
     writes_cache: bool,
 }
 
-/// What a call sends.
+/// The arguments of a call.
 #[derive(Clone, Copy)]
 struct Arguments<'a> {
     method: Method,
@@ -52,7 +52,7 @@ struct Arguments<'a> {
     batched: bool,
 }
 
-/// What came back.
+/// A decoded response.
 enum Response {
     Opened { dimension: usize, outputs: usize, window_tokens: usize },
     Sum(ClippedSum),
@@ -63,10 +63,10 @@ enum Response {
 }
 
 impl RemoteTrainer {
-    /// Has a network made; starts the process if it does not run.
+    /// Opens a network in the trainer program, and starts the process if necessary.
     ///
     /// # Errors
-    /// Why there is none, or why the process cannot work.
+    /// The network cannot be built, or the process fails.
     pub fn open(
         process: Arc<Process>,
         model: &ModelSpec,
@@ -82,7 +82,7 @@ impl RemoteTrainer {
     /// As [`Self::open`], for either trainer program.
     ///
     /// # Errors
-    /// Why there is none, or why the process cannot work.
+    /// The network cannot be built, or the process fails.
     pub fn open_network(process: Arc<Process>, network: Network) -> Result<Self, TrainerError> {
         let (inputs, outputs) = (network.inputs, network.outputs);
         let planned = ParameterLayout::of(&network.model, inputs, outputs).total();
@@ -99,10 +99,10 @@ impl RemoteTrainer {
         }
     }
 
-    /// The most memory that the transformers trainer has used.
+    /// Returns the peak memory use of the transformers trainer.
     ///
     /// # Errors
-    /// From the program; the libtorch trainer cannot tell.
+    /// The program fails, or is the libtorch trainer, which does not report memory use.
     pub fn usage(&mut self) -> Result<Usage, TrainerError> {
         let rows = Rows::new(&[], self.network.inputs.max(1))?;
         match self.ask(Arguments::of(Method::Usage, &[], rows))? {
@@ -140,7 +140,7 @@ impl RemoteTrainer {
         given.map_err(|refusal| refusal.into_error(trainer))
     }
 
-    /// The answer about so many rows. Its length is checked before memory is taken for it.
+    /// Reads the response to a call with `rows` rows. Lengths are validated before memory is allocated.
     fn read(&self, stream: &mut impl Read, rows: usize) -> io::Result<Result<Response, Refusal>> {
         let mut answer = Answer::Progress;
         // One report for each row, and a few for loading the model: a program cannot keep a call alive for ever.
@@ -160,7 +160,7 @@ impl RemoteTrainer {
                 Response::Opened { dimension, outputs, window_tokens }
             }
             Answer::Progress => {
-                return Err(io::Error::new(ErrorKind::InvalidData, "more progress than work"));
+                return Err(io::Error::new(ErrorKind::InvalidData, "too many progress reports"));
             }
             Answer::Usage(usage) => Response::Usage(usage),
             Answer::Cache(status) => Response::Cache(status),
@@ -228,7 +228,7 @@ impl<'a> Arguments<'a> {
 }
 
 fn foreign() -> TrainerError {
-    let message = "the trainer program gave an answer of another kind or length".to_owned();
+    let message = "the trainer program sent a response of the wrong type or length".to_owned();
     TrainerError::Backend { trainer: NAME, message }
 }
 
@@ -272,13 +272,13 @@ impl Trainer for RemoteTrainer {
         let units = batch.units().map_or(batch.len(), <[u32]>::len);
         let most = units as f64 * clip_norm * (1.0 + SLACK);
         let norm = sum.sum.iter().map(|v| v * v).sum::<f64>().sqrt();
-        // Written so that a norm that is not a number is refused, too.
+        // The comparison below also rejects a NaN norm.
         let counted = sum.within.saturating_add(sum.non_finite) <= units;
         if counted && sum.sum.len() == self.dimension && norm <= most {
             return Ok(sum);
         }
         let message =
-            "the trainer program gave a sum that no units within the clip norm have".into();
+            "the trainer program returned a sum that is impossible for units within the clip norm".into();
         Err(TrainerError::Backend { trainer: NAME, message })
     }
 

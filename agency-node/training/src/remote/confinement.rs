@@ -1,4 +1,5 @@
-//! What a trainer program must give up before it sees a record. Both trainer programs apply these lists.
+//! The sandbox restrictions that take effect before a trainer program receives a record. Both trainer programs apply
+//! these lists.
 //!
 //! The libtorch trainer links them. The transformers trainer receives them in its first frame.
 
@@ -57,7 +58,7 @@ mod calls {
         libc::SYS_pidfd_send_signal,
         libc::SYS_rt_sigqueueinfo,
         libc::SYS_rt_tgsigqueueinfo,
-        // Landlock says nothing of a file's owner, mode and attributes, and older kernels nothing of its length.
+        // Landlock does not restrict changes to a file's owner, mode or attributes, nor truncation on older kernels.
         libc::SYS_truncate,
         libc::SYS_fchmod,
         libc::SYS_fchmodat,
@@ -75,7 +76,7 @@ mod calls {
         463,
     ];
 
-    /// Older forms of some of them, where there are any.
+    /// Legacy variants of the refused calls, on architectures that have them.
     #[cfg(target_arch = "x86_64")]
     pub(super) const OLDER: [libc::c_long; 3] =
         [libc::SYS_chmod, libc::SYS_chown, libc::SYS_lchown];
@@ -86,7 +87,7 @@ mod calls {
     pub(super) const OWN: [libc::c_long; 2] = [libc::SYS_tgkill, libc::SYS_prlimit64];
 }
 
-/// Other systems have no such filter, and a trainer program says that it is not confined.
+/// Other systems have no such filter, and a trainer program reports that it is not confined.
 #[cfg(not(target_os = "linux"))]
 mod calls {
     pub(super) const REFUSED: [i64; 0] = [];
@@ -94,7 +95,7 @@ mod calls {
     pub(super) const OWN: [i64; 0] = [];
 }
 
-/// Shared libraries, which are loaded when they are first needed, and what they read about the processor.
+/// Shared libraries, which are loaded when they are first needed, and the system information that they read.
 const LIBRARIES: [&str; 13] = [
     "/lib",
     "/lib64",
@@ -111,7 +112,7 @@ const LIBRARIES: [&str; 13] = [
     "/sys/fs/cgroup",
 ];
 
-/// What NVIDIA's driver and libraries read besides.
+/// Additional paths that NVIDIA's driver and libraries read.
 const GPU_READABLE: [&str; 9] = [
     "/usr/local/cuda",
     "/usr/local/nvidia",

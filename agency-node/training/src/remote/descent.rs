@@ -1,24 +1,24 @@
-//! The batches of a descent on their way to a trainer program: all that fit into a call, one behind the other.
+//! Packs consecutive batches of gradient descent into calls to a trainer program.
 
 use crate::batch::{Batch, Rows};
 use crate::trainer::{Batches, TrainerError};
 
-/// Most values of a call, 64 MiB: further steps begin where it ended.
+/// Number of feature values (64 MiB) at which a call is full. The remaining batches go into further calls.
 const MOST_VALUES: usize = 1 << 24;
 
-/// Batches in one piece.
+/// Several batches, concatenated.
 #[derive(Debug, Default)]
 pub(super) struct Packed {
     pub(super) values: Vec<f32>,
     pub(super) labels: Vec<f32>,
     /// Records of each batch.
     pub(super) lengths: Vec<u32>,
-    /// Whether there may be more.
+    /// Whether packing stopped at the size limit, so that batches may remain.
     pub(super) is_cut: bool,
 }
 
 impl Packed {
-    /// The next batches, of rows of this width.
+    /// Packs the next batches, whose rows must have `width` values.
     pub(super) fn next(batches: &mut dyn Batches, width: usize) -> Result<Self, TrainerError> {
         let mut packed = Self::default();
         while let Some(batch) = batches.next()? {
@@ -38,7 +38,7 @@ impl Packed {
     }
 }
 
-/// Batches as they have arrived.
+/// Iterates over the batches of a received call.
 pub(super) struct Unpacked<'a> {
     rows: Rows<'a>,
     labels: &'a [f32],

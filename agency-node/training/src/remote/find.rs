@@ -1,16 +1,16 @@
-//! Where the trainer program and libtorch are looked for. Never on `PATH`: a daemon must not start what
-//! somebody put there.
+//! Locates the trainer programs and libtorch. `PATH` is never searched, because a daemon must not start an untrusted
+//! executable from there.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-/// The program's name.
+/// The name of the libtorch trainer's executable.
 pub const PROGRAM: &str = "tributary-trainer";
 
 /// The name of the trainer program that is written in Python.
 pub const TRANSFORMERS_PROGRAM: &str = "tributary-transformers-trainer";
 
-/// Names that program where it is not beside the running one.
+/// The environment variable that overrides the transformers trainer's path.
 const TRANSFORMERS_VARIABLE: &str = "TRIBUTARY_TRANSFORMERS_TRAINER";
 
 /// The library that every libtorch has.
@@ -19,7 +19,7 @@ const LIBRARY: &str = "libtorch_cpu.so";
 /// The part that computes on CUDA devices.
 const CUDA: &str = "libtorch_cuda.so";
 
-/// A device that is there wherever an NVIDIA driver runs.
+/// A device file that exists whenever an NVIDIA driver is loaded.
 const NVIDIA: &str = "/dev/nvidiactl";
 
 const ADVICE: &str = "install PyTorch 2.13 beside it (`pip install \"tributary-federated[torch]\"`) or set LIBTORCH \
@@ -29,11 +29,11 @@ const ADVICE: &str = "install PyTorch 2.13 beside it (`pip install \"tributary-f
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Libtorch {
     pub(super) folder: PathBuf,
-    /// Its CUDA part, where there is a device for it.
+    /// The CUDA library, if this machine has a CUDA device.
     pub(super) cuda: Option<PathBuf>,
 }
 
-/// The program: the one named, or that beside the running one.
+/// Returns the configured path of the trainer program, or else the one next to the current executable.
 pub(super) fn program(named: Option<&Path>) -> Result<PathBuf, String> {
     if let Some(path) = named {
         let there = path.is_file();
@@ -43,17 +43,19 @@ pub(super) fn program(named: Option<&Path>) -> Result<PathBuf, String> {
     let own = own_path()?;
     beside(&own, PROGRAM).ok_or_else(|| {
         format!(
-            "this model needs {PROGRAM}, which lies beside {}. In a clone `cargo xtask setup --libtorch-only` brings \
-             libtorch, and then `pip install .` or `cargo build --release -p tributary-torch` makes the program",
+            "this model needs {PROGRAM}, which is not beside {}. In a clone, `cargo xtask setup --libtorch-only` \
+             downloads libtorch, and then `pip install .` or `cargo build --release -p tributary-torch` builds the \
+             program",
             own.display()
         )
     })
 }
 
-/// The transformers trainer: the one named, that of `TRIBUTARY_TRANSFORMERS_TRAINER`, or that beside the running program.
+/// Locates the transformers trainer: at `named`, at `TRIBUTARY_TRANSFORMERS_TRAINER`, or next to the current
+/// executable.
 ///
 /// # Errors
-/// Where it was looked for, and how to install it.
+/// The program is missing. The message gives the searched location and how to install it.
 pub fn transformers_program(named: Option<&Path>) -> Result<PathBuf, String> {
     let variable = std::env::var_os(TRANSFORMERS_VARIABLE).filter(|value| !value.is_empty());
     if let Some(path) = named.or(variable.as_deref().map(Path::new)) {
@@ -71,7 +73,7 @@ pub fn transformers_program(named: Option<&Path>) -> Result<PathBuf, String> {
 }
 
 fn own_path() -> Result<PathBuf, String> {
-    std::env::current_exe().map_err(|e| format!("where this program lies: {e}"))
+    std::env::current_exe().map_err(|e| format!("cannot determine this program's path: {e}"))
 }
 
 /// The program of this name in the folder of `own`.
@@ -83,8 +85,8 @@ fn beside(own: &Path, name: &str) -> Option<PathBuf> {
 }
 
 impl Libtorch {
-    /// The first of `LIBTORCH`, `../lib/tributary` beside the program, and the Python environment whose `bin`
-    /// holds it; otherwise the system's loader finds it, or nobody.
+    /// Searches `LIBTORCH`, `../lib/tributary` relative to the program, and the program's Python environment, in that
+    /// order. `None` leaves the search to the dynamic linker.
     pub(super) fn of(program: &Path) -> Option<Self> {
         Self::among(std::env::var_os("LIBTORCH"), program, Path::new(NVIDIA).exists())
     }
@@ -108,10 +110,10 @@ impl Libtorch {
     }
 }
 
-/// What to do when the loader found no libtorch, or not all of it.
+/// Returns the error message for a missing or incomplete libtorch.
 pub(super) fn missing(libtorch: Option<&Libtorch>) -> String {
     match libtorch {
-        None => format!("this model needs libtorch, and there is none: {ADVICE}"),
+        None => format!("this model needs libtorch, which was not found: {ADVICE}"),
         Some(found) => {
             format!("the libtorch in {} cannot be loaded: {ADVICE}", found.folder.display())
         }

@@ -1,14 +1,14 @@
-//! What crosses between a process and its trainer: a length, a short JSON header, then numbers.
+//! Framing of the trainer protocol: a length, a short JSON header, then numeric arrays.
 //!
-//! Both ends run on one machine, so numbers have that machine's byte order. How many follow is in the header.
-//! Knows no request and no answer.
+//! Both ends run on one machine, so the byte order is native. The header gives the array lengths. This module is
+//! independent of the message types.
 
 use std::io::{self, ErrorKind, Read, Write};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Longest header in bytes: a network's description and a few numbers.
+/// Maximum header size in bytes: a network's description and a few numbers.
 const MAX_HEADER: usize = 1 << 20;
 
 /// Writes a header and the numbers that belong to it.
@@ -30,10 +30,10 @@ pub(super) fn write(
     stream.flush()
 }
 
-/// Reads a header; `None` if the other side has ended between two frames.
+/// Reads a header. Returns `None` if the peer closed the stream between frames.
 ///
 /// # Errors
-/// From the stream, also for one that ends within a header, and for anything but such a header.
+/// An I/O error, or a truncated or invalid header.
 pub(super) fn read<H: DeserializeOwned>(stream: &mut impl Read) -> io::Result<Option<H>> {
     let mut length = [0; 4];
     let first = loop {
@@ -48,14 +48,14 @@ pub(super) fn read<H: DeserializeOwned>(stream: &mut impl Read) -> io::Result<Op
     stream.read_exact(&mut length[first..])?;
     let length = u32::from_ne_bytes(length) as usize;
     if length > MAX_HEADER {
-        return Err(io::Error::new(ErrorKind::InvalidData, "no frame of a trainer"));
+        return Err(io::Error::new(ErrorKind::InvalidData, "not a trainer protocol frame"));
     }
     let mut header = vec![0; length];
     stream.read_exact(&mut header)?;
     Ok(Some(serde_json::from_slice(&header)?))
 }
 
-/// Reads so many numbers; whoever calls has compared the count with what it expects.
+/// Reads `count` numbers. The caller must have validated `count`.
 ///
 /// # Errors
 /// From the stream.

@@ -1,7 +1,8 @@
-//! The [`Trainer`](crate::Trainer) trait over a socket: what needs libtorch runs in a program of its own.
+//! The [`Trainer`](crate::Trainer) trait over a socket, so that libtorch runs in a separate process.
 //!
-//! A library of that size can crash, leak or run out of memory; this way that ends a child, and not the process
-//! with keys and budget. [`RemoteTrainer`] asks, [`serve`] answers for any trainer. Knows no tensor library.
+//! If that large library crashes, leaks or runs out of memory, only the child process ends, not the process that holds
+//! keys and budgets. [`RemoteTrainer`] is the client, and [`serve`] serves any trainer. This module is independent of
+//! the tensor library.
 
 mod adapters;
 mod call;
@@ -32,21 +33,21 @@ pub use program::{Library, Process, Program, Running, replace_this};
 pub use server::{Backend, serve};
 pub use split::SplitTrainer;
 
-/// [`Trainer::name`](crate::Trainer::name) of what runs behind the socket.
+/// [`Trainer::name`](crate::Trainer::name) of the libtorch trainer.
 const NAME: &str = "torch";
 
-/// Threads of every call in place of what programs were started with.
+/// Overrides, for every call, the thread count with which the programs were started.
 static THREADS: Mutex<Option<NonZeroUsize>> = Mutex::new(None);
 
-/// The program beside the running one.
+/// Returns the path of the libtorch trainer next to the current executable.
 ///
 /// # Errors
-/// Where it was looked for, and where it comes from.
+/// The program is missing. The message gives the searched location and how to install it.
 pub fn installed() -> Result<PathBuf, String> {
     find::program(None)
 }
 
-/// Lets every trainer use so many threads while `work` has the machine to itself.
+/// Runs `work` with every remote trainer using `threads` threads. Use it when `work` has the machine to itself.
 pub fn with_threads<T>(threads: NonZeroUsize, work: impl FnOnce() -> T) -> T {
     let set = |threads| {
         std::mem::replace(&mut *THREADS.lock().unwrap_or_else(PoisonError::into_inner), threads)

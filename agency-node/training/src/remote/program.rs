@@ -1,7 +1,7 @@
-//! The trainer program as a process: started when work comes, asked, started once more if it dies.
+//! Manages a trainer process: starts it on demand, sends it calls, and restarts it once if it dies during a call.
 //!
-//! It gets a socket, public files and a few variables of the environment; nothing of what this process holds.
-//! Knows no call and no network.
+//! The child receives a socket, public files and a few environment variables, but none of this process's secrets. This
+//! module is independent of the contents of calls.
 
 use std::io::{self, ErrorKind};
 use std::num::NonZeroUsize;
@@ -25,22 +25,23 @@ use super::queue::Queue;
 const PASSED: [&str; 6] =
     ["CUDA_VISIBLE_DEVICES", "HOME", "LANG", "NVIDIA_VISIBLE_DEVICES", "TMPDIR", "TZ"];
 
-/// Calls that are lost before no more is tried.
+/// Number of failed calls after which all further calls are refused.
 const LOST: u32 = 2;
 
-/// Answers after which earlier losses are forgotten: more than one attempt asks for.
+/// Number of successful calls that resets the failure count. It exceeds the calls of one attempt.
 const FORGOTTEN: u32 = 1000;
 
-/// Longest time for the program to load libtorch and to look at this machine.
+/// Time limit for the program to load libtorch and probe this machine.
 const START: Duration = Duration::from_secs(60);
 
-/// The same for the transformers trainer, which imports thousands of Python files, often from a network file system.
+/// Startup time limit for the transformers trainer, which imports thousands of Python files, often from a network file
+/// system.
 const PYTHON_START: Duration = Duration::from_secs(600);
 
-/// Longest time to wait for the end of a program that was killed.
+/// Time limit for a killed program to exit.
 const END: Duration = Duration::from_secs(5);
 
-/// Which of the two trainer programs is meant.
+/// Selects one of the two trainer programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Library {
     /// [`find::PROGRAM`].
@@ -52,18 +53,18 @@ pub enum Library {
     },
 }
 
-/// What a trainer program is started with.
+/// The launch settings of a trainer program.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Program {
     /// Which program it is.
     pub library: Library,
-    /// Its file; `None` for the one beside the running program.
+    /// The executable's path; `None` for the one next to the current executable.
     pub path: Option<PathBuf>,
-    /// What it may use of this machine.
+    /// The compute resources that the program may use.
     pub compute: Compute,
     /// The folder of base models.
     pub assets: Option<PathBuf>,
-    /// Longest time without an answer or a report of progress.
+    /// Maximum wait for a response or a progress report.
     pub patience: Duration,
 }
 
@@ -81,34 +82,34 @@ impl Program {
     }
 }
 
-/// What a running program said about itself.
+/// The status that a trainer program reports at startup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Running {
-    /// What it computes on.
+    /// A description of the compute device.
     pub device: String,
-    /// What it has given up.
+    /// A description of the sandbox restrictions in effect.
     pub sandbox: String,
     /// The GPUs that the transformers trainer can use.
     pub gpus: usize,
 }
 
-/// Processes of one program, each of which answers one call after the other. One, if nothing else is said.
+/// A pool of processes of one trainer program, by default one. Each process serves one call at a time.
 #[derive(Debug)]
 pub struct Process {
     program: Program,
     first: Mutex<State>,
-    /// Those that work beside it.
+    /// The processes other than `first`.
     further: Vec<Mutex<State>>,
-    /// Calls that wait for one of them.
+    /// Calls that wait for an idle process.
     queue: Queue,
 }
 
 #[derive(Debug, Default)]
 struct State {
     alive: Option<Alive>,
-    /// Calls that were lost, and why the last one was.
+    /// The number of failed calls, and the reason for the last failure.
     lost: (u32, String),
-    /// Answers since then.
+    /// Number of successful calls since the last failure.
     answers: u32,
 }
 
@@ -117,24 +118,24 @@ struct Alive {
     /// Absent in tests, whose other end is a thread.
     child: Option<Child>,
     stream: UnixStream,
-    /// While this end is open the program stays; it sees at once when this process is gone.
+    /// The program exits when this socket closes, so it never outlives this process.
     _life: Option<UnixStream>,
     says: Running,
 }
 
 impl Process {
-    /// Of a program that is started with the first call.
+    /// Creates a pool of one process, which starts with the first call.
     pub fn new(program: Program) -> Self {
         Self { program, first: Mutex::default(), further: Vec::new(), queue: Queue::default() }
     }
 
-    /// The same with up to so many processes at a time, for as many threads that ask.
+    /// Allows up to `count` processes, to serve that many threads concurrently.
     #[must_use]
     pub fn side_by_side(self, count: NonZeroUsize) -> Self {
         Self { further: (1..count.get()).map(|_| Mutex::default()).collect(), ..self }
     }
 
-    /// With the other end of a socket in the place of a process.
+    /// Uses a connected socket instead of starting a process.
     #[cfg(test)]
     pub(super) fn connected(stream: UnixStream) -> Self {
         let program = Program {
@@ -150,16 +151,15 @@ impl Process {
         Self { first, ..Self::new(program) }
     }
 
-    /// Starts it if it does not run, and says what it computes on.
+    /// Starts the program if necessary, and returns its reported status.
     ///
     /// # Errors
-    /// Why it cannot work, and what to do.
+    /// The program cannot start. The message gives the remedy.
     pub fn running(&self) -> Result<Running, String> {
         Ok(self.free().alive(&self.program)?.says.clone())
     }
 
-    /// Has a call made: once more if the process dies over it, since a call carries all that its answer
-    /// depends on.
+    /// Performs a call, and retries once if the process dies. Calls are self-contained, so a retry is safe.
     pub(super) fn ask<T>(
         &self,
         exchange: impl Fn(&mut UnixStream, Option<NonZeroUsize>) -> io::Result<T>,
@@ -169,7 +169,7 @@ impl Process {
         if state.lost.0 >= LOST {
             let why = &state.lost.1;
             return Err(format!(
-                "{why}. That was so {LOST} times: this job is not trained here any more"
+                "{why}. This happened {LOST} times: this node has stopped training the job"
             ));
         }
         let threads = super::threads();
@@ -202,13 +202,13 @@ impl Process {
         }
     }
 
-    /// The process's number while it runs.
+    /// Returns the first process's ID, if it is running.
     pub fn id(&self) -> Option<u32> {
         let state = self.first.lock().unwrap_or_else(PoisonError::into_inner);
         state.alive.as_ref().and_then(|alive| alive.child.as_ref()).map(Child::id)
     }
 
-    /// The first that nobody asks anything; one that is busy if all are.
+    /// Locks an idle process, or waits for the first one if all are busy.
     fn free(&self) -> MutexGuard<'_, State> {
         let all = std::iter::once(&self.first).chain(&self.further);
         let free = all.filter_map(|state| match state.try_lock() {
@@ -248,7 +248,7 @@ impl Alive {
         }
         command.stdin(OwnedFd::from(theirs)).stdout(OwnedFd::from(end)).stderr(Stdio::inherit());
         let child = command.spawn().map_err(failed)?;
-        // Its ends of the sockets are still open in here: with them it could never be seen to have ended.
+        // `command` still holds the child's socket ends. While they are open, the child's exit cannot be detected.
         drop(command);
         let (compute, assets) = (program.compute, program.assets.clone());
         let confinement = Confinement::new(has_cuda(compute.device));
@@ -273,7 +273,7 @@ impl Alive {
             }
             Err(error) => {
                 let status = alive.end();
-                // What the dynamic linker leaves with when a library is missing.
+                // The dynamic linker exits with 127 when a library is missing.
                 Err(match status.and_then(|status| status.code()) {
                     Some(127) if program.library == Library::Libtorch => {
                         find::missing(libtorch.as_ref())
@@ -284,8 +284,8 @@ impl Alive {
         }
     }
 
-    /// Ends it and says how it ended; one that was dying already keeps its own reason. One that hangs in the kernel
-    /// is left to a thread.
+    /// Kills the process and returns its exit status, which is the original one if it was already exiting. A background
+    /// thread reaps a process that hangs in the kernel.
     fn end(mut self) -> Option<ExitStatus> {
         let mut child = self.child.take()?;
         let _ = child.kill();
@@ -307,8 +307,9 @@ impl Drop for State {
     }
 }
 
-/// Puts the program beside this one in this process's own place, as [`Process`] starts it; standard input and output have
-/// to be its sockets. For callers on other machines. Comes back only with what was wrong.
+/// Replaces this process with the trainer program, in the environment that [`Process`] would give it. This serves
+/// callers on other machines. Standard input and output must be the program's sockets. Returns only on failure, with
+/// the error message.
 pub fn replace_this(compute: &Compute) -> String {
     let path = match find::program(None) {
         Ok(path) => path,
@@ -318,7 +319,7 @@ pub fn replace_this(compute: &Compute) -> String {
     format!("cannot start {}: {error}", path.display())
 }
 
-/// The program with an environment of its own: no password or key that this process was given that way.
+/// Builds the command with a cleared environment, so that no password or key is inherited.
 fn command(path: &Path, compute: &Compute, libtorch: Option<&Libtorch>) -> Command {
     let mut command = Command::new(path);
     command.env_clear().env("OMP_NUM_THREADS", "1");
@@ -328,7 +329,7 @@ fn command(path: &Path, compute: &Compute, libtorch: Option<&Libtorch>) -> Comma
         }
     }
     if compute.precision == Precision::Full {
-        // NVIDIA's libraries would compute products of f32 with 10 bits of mantissa where they may.
+        // Otherwise NVIDIA's libraries may use TF32, with a 10-bit mantissa, for f32 products.
         command.env("NVIDIA_TF32_OVERRIDE", "0");
     }
     if let Some(libtorch) = libtorch {
@@ -341,7 +342,8 @@ fn command(path: &Path, compute: &Compute, libtorch: Option<&Libtorch>) -> Comma
     command
 }
 
-/// How a process ended, as what follows its name. One that did not end by itself was killed here.
+/// Describes a process failure as a phrase that follows the program's name. The exit status is used only if the process
+/// closed the socket, because otherwise it was killed here.
 fn ended(status: Option<ExitStatus>, error: &io::Error) -> String {
     use ErrorKind::{BrokenPipe, ConnectionReset, TimedOut, UnexpectedEof, WouldBlock};
     match error.kind() {
@@ -356,12 +358,12 @@ fn ended(status: Option<ExitStatus>, error: &io::Error) -> String {
                 .into()
         }
         Some((Some(6), _)) => {
-            "gave up (signal 6), as it does when memory is refused: lower `microbatch` in \
-             node.toml or the job, or give this machine more memory"
+            "aborted (signal 6), as it does when memory allocation fails: lower `microbatch` in node.toml or the \
+             job, or give this machine more memory"
                 .into()
         }
         Some((Some(signal), _)) => format!("died of signal {signal}"),
         Some((_, Some(code))) => format!("ended with status {code}"),
-        _ => format!("broke off: {error}"),
+        _ => format!("disconnected: {error}"),
     }
 }

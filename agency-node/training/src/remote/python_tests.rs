@@ -1,4 +1,4 @@
-//! What the transformers trainer does before it imports PyTorch. These tests need only a Python.
+//! Tests of the transformers trainer's startup before it imports PyTorch. They need only a Python interpreter.
 
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt;
@@ -15,7 +15,7 @@ fn python_folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../python").canonicalize().unwrap()
 }
 
-/// The interpreter itself: `python3` may be a script that looks for it.
+/// Returns the real interpreter's path, because `python3` may be a wrapper script.
 fn python() -> Option<String> {
     let found = Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output();
     if found.is_err() {

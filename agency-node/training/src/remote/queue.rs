@@ -1,22 +1,22 @@
-//! First come, first served, where more threads ask than there are processes to answer.
+//! A first-in, first-out semaphore for threads that wait for a trainer process.
 //!
-//! A lock alone lets a thread that asks again at once pass those that wait. Knows no process.
+//! With a plain lock, a thread that calls again immediately could overtake waiting threads.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
-/// Lets a few in at a time.
+/// Admits a limited number of threads in order of arrival.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// How many have come, and how many have left.
+    /// The numbers of arrivals and departures.
     counts: Mutex<(u64, u64)>,
     left: Condvar,
 }
 
-/// Whoever holds it is in.
+/// A permit, which is released on drop.
 pub(super) struct Turn<'a>(&'a Queue);
 
 impl Queue {
-    /// Waits until fewer than `places` of those who came earlier are still there.
+    /// Waits until fewer than `places` earlier arrivals remain.
     pub(super) fn enter(&self, places: usize) -> Turn<'_> {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         let own = counts.0;

@@ -1,6 +1,6 @@
-//! The loop of a trainer program: answers calls with whatever trainers it is given.
+//! The serving loop of a trainer program, which answers calls with a backend's trainers.
 //!
-//! Keeps networks, which follow from the calls, and nothing else between them. Knows no process and no
+//! Its only state is a cache of the networks that calls describe. It is independent of process management and the
 //! tensor library.
 
 use std::io;
@@ -16,25 +16,24 @@ use super::call::{Answer, Call, Method, Network, Refusal, Start, Started, VERSIO
 use super::descent::Unpacked;
 use super::frame;
 
-/// Networks that are kept; simulations have one for all agencies.
+/// Maximum number of cached networks. A simulation uses one for all agencies.
 const KEPT: usize = 4;
 
-/// What computes behind the loop.
+/// The tensor library behind the serving loop.
 pub trait Backend {
-    /// Takes up what it may use, and gives up what it does not need. Returns in words what it computes on, and
-    /// what it has given up.
+    /// Applies the compute settings and enters the sandbox. Returns descriptions of the device and of the restrictions.
     ///
     /// # Errors
-    /// What is missing, and what to do.
+    /// A requirement is missing. The message gives the remedy.
     fn start(&mut self, compute: &Compute, assets: &Assets) -> Result<(String, String), String>;
 
-    /// A trainer for a network.
+    /// Builds a trainer for a network.
     ///
     /// # Errors
-    /// Why there is none.
+    /// The network is unsupported or cannot be loaded.
     fn make(&mut self, network: &Network) -> Result<Box<dyn Trainer>, TrainerError>;
 
-    /// Does some work with so many threads.
+    /// Runs `work` with the given number of threads.
     fn with_threads(&self, threads: NonZeroUsize, work: &mut dyn FnMut());
 }
 
@@ -78,7 +77,7 @@ pub fn serve(mut stream: UnixStream, backend: &mut dyn Backend) -> io::Result<()
     Ok(())
 }
 
-/// The trainer of a network, the one used last in front.
+/// Returns a network's trainer from the least-recently-used cache, and builds it on a miss.
 fn find<'a>(
     kept: &'a mut Vec<(Network, Box<dyn Trainer>)>,
     backend: &mut dyn Backend,
@@ -87,7 +86,7 @@ fn find<'a>(
     match kept.iter().position(|(known, _)| known == network) {
         Some(place) => kept[..=place].rotate_right(1),
         None => {
-            // Before another one takes memory.
+            // Evict first, to free memory for the new network.
             kept.truncate(KEPT - 1);
             kept.insert(0, (network.clone(), backend.make(network)?));
         }
@@ -196,7 +195,7 @@ impl Arguments {
     }
 }
 
-/// A descent of a trainer that has no way of its own.
+/// Runs gradient descent from gradient sums, for a trainer without built-in descent.
 fn by_sums(
     trainer: &mut dyn Trainer,
     parameters: &mut [f32],

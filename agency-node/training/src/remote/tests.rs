@@ -1,4 +1,4 @@
-//! The trait through a socket, and peers that die, hang or talk nonsense.
+//! Tests of the remote trainer, including peers that exit, hang or send invalid frames.
 
 use std::io::Write;
 use std::os::unix::net::UnixStream;
@@ -36,7 +36,7 @@ impl Backend for Plain {
     }
 }
 
-/// A process in whose place `peer` has the other end, after the greeting.
+/// Returns a process whose socket is served by `peer`, after the handshake.
 fn with_peer(peer: impl FnOnce(UnixStream) + Send + 'static) -> Arc<Process> {
     let (ours, theirs) = UnixStream::pair().unwrap();
     thread::spawn(move || peer(theirs));
@@ -90,7 +90,7 @@ fn another_version_is_refused_in_words() {
     assert!(matches!(answer, Some(call::Started::Failed(why)) if why.contains("999")));
 }
 
-/// What a program answers is judged before it counts.
+/// Responses are validated before use.
 #[test]
 fn sums_that_cannot_be_and_foreign_answers_are_errors() {
     let answers: [(call::Answer, Vec<f64>); 5] = [
@@ -129,7 +129,7 @@ fn a_peer_that_ends_or_talks_nonsense_is_an_error_with_its_reason() {
         let process = with_peer(peer);
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
         let error = RemoteTrainer::open(process, &model, 1, 1).unwrap_err().to_string();
-        // The call is made once more, by a program that is not there.
+        // The call is retried with a restarted program, which does not exist.
         assert!(error.contains("/no/such/program"), "{error}");
     }
 }

@@ -1,8 +1,8 @@
-//! What an agency adds to a calibration round: label totals or residuals of the adjusted model.
+//! An agency's contribution to a calibration round: label totals or residuals of the adjusted model.
 //!
-//! [`tributary_job::calibration`] defines the rounds and their statistics. A record's vector has an L2 norm of at most 1 by
-//! construction, so nothing is clipped and the sums are unbiased. A person adds the mean of their records. The result is
-//! data: it leaves an agency only inside a release. Knows neither noise nor peers.
+//! [`tributary_job::calibration`] defines the rounds and their statistics. A record's vector has an L2 norm of at most
+//! 1 by construction, so nothing is clipped and the sums are unbiased. A person adds the mean of their records. The
+//! result is sensitive and leaves an agency only in a release. The caller adds the noise.
 
 use tributary_job::calibration::{
     Adjustment, DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, NUMBER_RANGE, Response, SLOPE_WEIGHT, Statistic,
@@ -26,9 +26,9 @@ const MIN_PROBABILITY: f32 = 6e-8;
 pub struct CalibrationRound<'a> {
     /// The job.
     pub spec: &'a JobSpec,
-    /// What the model's scores mean.
+    /// The type of response that the model's scores predict.
     pub response: Response,
-    /// What is summed.
+    /// The statistic that this round sums.
     pub statistic: Statistic,
     /// The correction so far.
     pub adjustment: Adjustment,

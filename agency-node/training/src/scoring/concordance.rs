@@ -1,9 +1,9 @@
 //! Harrell's c: how often the record with the higher risk has its event first.
 //!
-//! Knows risks and times only. On real records the result is data.
+//! A result computed on real records is sensitive.
 
 /// Concordance (Harrell et al. 1982, "Evaluating the yield of medical tests") of risks with times to
-/// an event, each label the time of the event or minus the time up to which it had not come. A pair
+/// an event, where each label is the event time or the negated censoring time. A pair
 /// counts if the shorter time is an event's, at equal times if only one is; equal risks count one half.
 /// Without censored records before the last event it is the area under the ROC curve of every cut.
 /// `None` if no pair counts, the lengths differ, or a risk or label is NaN. Takes `n log n` steps.
@@ -60,7 +60,7 @@ impl Counts {
         }
     }
 
-    /// Those of smaller rank.
+    /// Returns the number of records with a smaller rank.
     fn below(&self, rank: usize) -> u64 {
         let (mut i, mut sum) = (rank, 0);
         while i > 0 {
@@ -85,7 +85,7 @@ mod tests {
         assert_eq!(concordance(&[3.0, 2.0, 1.0], &[1.0, 2.0, 3.0]), Some(1.0));
         assert_eq!(concordance(&[1.0, 2.0, 3.0], &[1.0, 2.0, 3.0]), Some(0.0));
         assert_eq!(concordance(&[0.0, -0.0], &[1.0, 2.0]), Some(0.5));
-        // The second was censored before the third's event: that pair says nothing.
+        // The second record was censored before the third's event, so that pair is not comparable.
         assert_eq!(concordance(&[3.0, 1.0, 2.0], &[1.0, -2.0, 3.0]), Some(1.0));
         assert_eq!(concordance(&[1.0, 2.0], &[-1.0, 2.0]), None);
         assert_eq!(concordance(&[2.0, 1.0], &[1.0, -1.0]), Some(1.0), "it outlived the event");

@@ -1,7 +1,6 @@
-//! How good a classifier is: accuracy and log-loss, and AUC of a binary one.
+//! Classification metrics: accuracy, log-loss and, for binary models, AUC.
 //!
-//! Knows scores and labels only. On real records each of these is a release like any other; the
-//! caller decides who may see it.
+//! A metric computed on real records is as sensitive as any other statistic. The caller controls its release.
 
 use crate::numerics::softmax;
 

@@ -1,9 +1,10 @@
-//! What an agency adds to an evaluation round: counts by bin of the prediction, and the loss; of a
-//! language model tokens said wrong and right, and the loss; where numbers are learned their squared differences; where the
-//! label is a number or a count how far off the model is.
+//! An agency's contribution to an evaluation round.
 //!
-//! Knows predictions and labels; neither noise nor rounds. The result is data: it leaves an agency only
-//! inside a release.
+//! A classifier contributes counts per prediction bin and its loss. A language model contributes counts of wrong and
+//! correct tokens and its loss. A model that predicts row values contributes squared errors, and a numeric or count
+//! target its prediction errors.
+//!
+//! The result is sensitive and leaves an agency only in a release. The caller adds the noise.
 
 use tributary_job::Normalisation;
 use tributary_job::evaluation::{AMOUNTS_LEN, Bins, LOSS_CAP, RECORD_NORM, TOKENS_LEN};
@@ -19,15 +20,16 @@ use tributary_data::dataset::Dataset;
 /// Units that are predicted at a time.
 const GROUP: usize = 4096;
 
-/// The sum over units of their records' contributions, each unit's clipped to [`RECORD_NORM`] in L2 as
-/// one vector; two values a bin and one, without labels (where there are no bins) [`TOKENS_LEN`]. `units` lists the
-/// records of each.
+/// Sums the records' contributions, with each unit's vector clipped to an L2 norm of [`RECORD_NORM`]. A classifier's
+/// result has two counts per bin and the loss; without labels it has [`TOKENS_LEN`] values. `units` lists each unit's
+/// records.
 ///
-/// A unit of several records counts for less the more alike their predictions are, because such a vector is longer. With
-/// `once` it adds their mean, which is never clipped, and so counts once. That is a half to a quarter as much against the same
-/// noise: better only where very many units are held out (a test below has the numbers).
+/// The more alike a unit's predictions are, the longer its vector, and the more clipping reduces its weight. With
+/// `once`, a unit adds the mean of its records, which is never clipped, so all units weigh the same. That leaves a half
+/// to a quarter of the signal for the same noise, and is better only with very many held-out units (a test below has
+/// the figures).
 ///
-/// A record whose prediction is not finite, or whose label is not a class, adds zeros.
+/// A record adds zeros if its prediction is not finite or its label is not a class.
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -42,7 +44,8 @@ pub fn contribution(
 ) -> Result<Vec<f64>, TrainerError> {
     let mut inputs = Vec::new();
     if !dataset.has_labels() {
-        // Windows of text, or rows whose numbers are learned: each number counts as a token that is not right.
+        // These are text windows, or rows whose values are predicted. Each predicted value counts as an incorrect
+        // token.
         let full = trainer.window_tokens().max(1);
         return clipped_sum(units, TOKENS_LEN, false, |rows| {
             dataset.features(rows, norm, &mut inputs);
@@ -97,8 +100,8 @@ fn sum_of_single_records(
     Ok(total)
 }
 
-/// The sum of the units' vectors of this length, each clipped to [`RECORD_NORM`]. `of_group` looks at some records, and gives what adds the
-/// one at a place among them to its unit's vector.
+/// Sums the units' vectors of `length` values, each clipped to [`RECORD_NORM`]. `of_group` evaluates a group of records
+/// and returns a closure that adds the record at an index to its unit's vector.
 pub(crate) fn clipped_sum<A: Fn(usize, &mut [f64])>(
     units: &[&[u32]],
     length: usize,
@@ -108,7 +111,7 @@ pub(crate) fn clipped_sum<A: Fn(usize, &mut [f64])>(
     let clip = ClipNorm::new(RECORD_NORM)?;
     let (mut total, mut own) = (vec![0.0; length], vec![0.0; length]);
     for group in units.chunks(GROUP) {
-        // Groups are summed apart: chains of additions stay short, as their bounds say.
+        // Sum each group separately, as the rounding error bounds assume.
         let (add, mut places, mut sum) = (of_group(&group.concat())?, 0.., vec![0.0; length]);
         for unit in group {
             own.fill(0.0);
@@ -129,16 +132,15 @@ fn add_clipped(own: &[f64], clip: ClipNorm, total: &mut [f64]) {
     total.iter_mut().zip(own).for_each(|(t, v)| *t += factor * v);
 }
 
-/// Adds one of these records.
+/// Returns a closure that adds the record at an index to a vector.
 fn adding<const N: usize>(records: Vec<[f64; N]>) -> impl Fn(usize, &mut [f64]) {
     move |at, own| {
         own.iter_mut().zip(records.get(at).into_iter().flatten()).for_each(|(own, v)| *own += v)
     }
 }
 
-/// What one window adds, as shares of a full one, of which so many tokens are to be said: tokens said wrong,
-/// tokens said right, and the loss, where the mean over its tokens counts up to [`LOSS_CAP`]. Their norm is at
-/// most [`RECORD_NORM`].
+/// Returns a window's wrong tokens, correct tokens and loss, as fractions of a window with `full` target tokens. The
+/// mean loss per token is capped at [`LOSS_CAP`]. The norm is at most [`RECORD_NORM`].
 fn window_share(window: &TokenLosses, full: usize) -> [f64; TOKENS_LEN] {
     if !window.nats.is_finite() {
         return [0.0; TOKENS_LEN];
@@ -213,7 +215,7 @@ mod tests {
         (ReferenceTrainer::new(&model, 1, 1), parameters)
     }
 
-    /// Without noise the sum says what a measurement on the pooled records says.
+    /// Without noise, the sum gives the same metrics as a direct evaluation of the pooled records.
     #[test]
     fn the_sum_says_what_a_direct_measurement_says() {
         let (data, (mut trainer, parameters)) = (table(false), model());
@@ -270,8 +272,8 @@ mod tests {
         assert!(sum.iter().all(|v| *v == 0.0));
     }
 
-    /// What accuracy is off by, about, if noise is 8 times what a unit adds: people whose records the model judges alike
-    /// are right more often, and count for less. To count each once is better only where very many are held out.
+    /// Estimates the error of the accuracy when the noise is 8 times a unit's contribution. People with similar
+    /// predictions are classified correctly more often, but clipping reduces their weight.
     #[test]
     fn counting_each_person_once_is_better_where_many_are_held_out_and_worse_where_few_are() {
         const COUNT: usize = 40;
@@ -310,7 +312,7 @@ mod tests {
         assert!(error(&clipped, 10_000.0) > 2.0 * error(&once, 10_000.0));
     }
 
-    /// Agencies with other software add up to one sum with this one.
+    /// Agencies with other software versions must contribute compatible values to the same sum.
     #[test]
     fn what_several_records_count_for_is_the_same_at_all_agencies() {
         let counted = |own: [f64; 5]| {
@@ -323,7 +325,7 @@ mod tests {
         assert!((counted(apart) - 8.0_f64.sqrt()).abs() < 1e-6);
     }
 
-    /// Numbers are tokens of which none is right, and what they are off by, squared, is the loss.
+    /// Predicted values count as incorrect tokens, with their squared error as the loss.
     #[test]
     fn a_record_of_numbers_adds_one_and_its_mean_squared_error() {
         let of = |nats| window_share(&TokenLosses { nats, tokens: 4, right: 0 }, 4);
@@ -341,7 +343,7 @@ mod tests {
     fn a_window_adds_shares_of_a_full_one_whatever_it_loses() {
         let of = |nats, tokens, right| window_share(&TokenLosses { nats, tokens, right }, 8);
         assert_eq!(of(16.0, 8, 2), [0.75, 0.25, 0.25]);
-        // Half a window weighs half; what is lost beyond the bound does not count.
+        // Half a window has half the weight, and the loss is capped.
         assert_eq!(of(4.0, 4, 4), [0.0, 0.5, 0.0625]);
         assert_eq!(of(1e9, 8, 0), [1.0, 0.0, 1.0]);
         assert_eq!(of(f64::NAN, 8, 0), [0.0; 3]);

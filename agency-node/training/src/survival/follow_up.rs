@@ -1,32 +1,32 @@
-//! How long records were followed, interval by interval, and what a model of hazards loses on them.
+//! Follow-up time per interval, and the loss of a piecewise-constant hazard model.
 //!
-//! The hazard is constant within each interval, so a record's likelihood depends on that record alone: see
-//! [`crate::survival::cox`] for the sources. Knows no model: hazards come as their logarithms, one for each interval,
-//! whose length is the unit of time there.
+//! The hazard is constant within each interval, so a record's likelihood depends on that record alone;
+//! [`crate::survival::cox`] has the references. Any model can supply the log hazards, one per interval, with the
+//! interval's length as the unit of time.
 
 use crate::trainer::EventLosses;
 
-/// The intervals that times to an event are told apart by.
+/// The intervals into which follow-up time is divided.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Intervals {
     ends: Vec<f64>,
 }
 
-/// How a record was followed.
+/// A record's follow-up, measured in intervals.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct FollowUp {
-    /// Intervals that it was followed through to their end.
+    /// Number of fully observed intervals.
     pub whole: usize,
-    /// Share of the next interval, in `[0, 1]`.
+    /// Observed fraction of the next interval, in `[0, 1]`.
     pub part: f64,
     /// The interval of its event.
     pub event: Option<usize>,
-    /// Whether its state at the last end is known: it had the event by then, or was followed so far.
+    /// Whether the outcome at the end of the last interval is known: the event occurred, or follow-up lasted that long.
     pub known: bool,
 }
 
 impl Intervals {
-    /// Those with these ends; `None` if they do not rise from above 0.
+    /// Creates intervals from their ends. Returns `None` unless the ends are positive and strictly increasing.
     pub fn new(ends: &[f64]) -> Option<Self> {
         // Durations are f32: one that ends with an interval must belong to it.
         let ends: Vec<f64> = ends.iter().map(|end| f64::from(*end as f32)).collect();
@@ -34,18 +34,17 @@ impl Intervals {
         (rising && ends.first().is_some_and(|end| *end > 0.0)).then_some(Self { ends })
     }
 
-    /// How many there are.
+    /// Number of intervals.
     pub fn count(&self) -> usize {
         self.ends.len()
     }
 
-    /// The end of the last one.
+    /// The end of the last interval.
     pub fn last(&self) -> f64 {
         self.ends.last().copied().unwrap_or(0.0)
     }
 
-    /// Reads a label: the time of the event, or minus the time up to which it had not come. `None` for
-    /// what is no time.
+    /// Decodes a label: the event time, or the negated censoring time. Returns `None` for a non-finite label.
     pub fn follow_up(&self, label: f32) -> Option<FollowUp> {
         if !label.is_finite() {
             return None;
@@ -61,12 +60,12 @@ impl Intervals {
         Some(FollowUp { whole, part, event: event.then_some(whole), known: event || last })
     }
 
-    /// The probability of the event by the last end.
+    /// The probability of the event by the end of the last interval.
     pub fn probability(&self, hazards: &[f64]) -> f64 {
         -(-self.to_the_end(hazards)).exp_m1()
     }
 
-    /// Adds what a record loses, whose label this is.
+    /// Adds one record's loss and accuracy counts to `total`.
     pub fn add_loss(&self, hazards: &[f64], label: f32, total: &mut EventLosses) {
         let Some(follow_up) = self.follow_up(label) else {
             total.nats = f64::NAN;
@@ -77,14 +76,14 @@ impl Intervals {
             total.nats -= hazard;
         }
         if follow_up.known {
-            // One half lies where ln 2 events are expected.
+            // The event probability is one half at a cumulative hazard of ln 2.
             let likely = self.to_the_end(hazards) >= std::f64::consts::LN_2;
             total.known += 1;
             total.right += u64::from(likely == follow_up.event.is_some());
         }
     }
 
-    /// Everything that is expected of a record followed to the last end.
+    /// Returns the cumulative hazard over all intervals.
     fn to_the_end(&self, hazards: &[f64]) -> f64 {
         let whole = FollowUp { whole: self.count(), part: 0.0, event: None, known: true };
         whole.expected(hazards).iter().sum()
@@ -92,7 +91,7 @@ impl Intervals {
 }
 
 impl FollowUp {
-    /// The share of each interval for which the record was followed, up to the last that it was.
+    /// Returns the observed fraction of each interval, up to the end of follow-up.
     pub fn shares(&self) -> impl Iterator<Item = f64> + use<> {
         std::iter::repeat_n(1.0, self.whole).chain([self.part])
     }

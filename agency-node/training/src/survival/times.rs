@@ -1,30 +1,29 @@
-//! Times to an event as trees learn them: a record counts its one event against those that a baseline expects of it for as
-//! long as it was followed.
+//! Survival targets for trees: each record's event is compared with the events that a baseline hazard predicts during
+//! its follow-up.
 //!
-//! A baseline says how many events are to be expected in each interval, whoever the record is of: so the likelihood is that of
-//! a count (Holford 1980, "The analysis of rates and of survivorship using log-linear models"). A model's output is the
-//! logarithm of how many times as many are to be expected of a record. Labels are times, as
-//! [`Dataset::labels`](tributary_data::Dataset::labels) has them. Knows no trees.
+//! The baseline gives the expected events per interval, the same for all records, so the likelihood is that of a
+//! Poisson count (Holford 1980, "The analysis of rates and of survivorship using log-linear models"). A model's output
+//! is the log hazard ratio. Labels are encoded as in [`Dataset::labels`](tributary_data::Dataset::labels).
 
 use crate::survival::follow_up::{FollowUp, Intervals};
 use crate::trainer::EventLosses;
 
-/// Events that are expected at least of a record: it may have had its own at once.
+/// Lower bound on a record's expected events, because its event may occur at time zero.
 const SOONEST: f64 = 1e-6;
 
-/// The intervals of a job that learns such times.
+/// The time intervals of a survival job.
 #[derive(Debug, Clone)]
 pub(crate) struct Times(Intervals);
 
 impl Times {
-    /// Those with these ends; `None` of jobs that learn no times, which have none.
+    /// Creates the intervals from their ends. Returns `None` for other jobs, which have no intervals.
     pub(crate) fn new(ends: &[f64]) -> Option<Self> {
         Intervals::new(ends).map(Self)
     }
 
-    /// The baseline of these records.
+    /// Estimates the baseline hazard of each interval from the labels.
     pub(crate) fn baseline(&self, labels: &[f32]) -> Vec<f32> {
-        // Half an event over one more record where there is none.
+        // A prior of half an event per extra record keeps every hazard positive.
         let mut counted = vec![(0.5, 1.0); self.0.count()];
         for followed in labels.iter().filter_map(|label| self.0.follow_up(*label)) {
             counted.iter_mut().zip(followed.shares()).for_each(|(own, share)| own.1 += share);
@@ -37,8 +36,8 @@ impl Times {
         counted.into_iter().map(|(events, time): (f64, f64)| (events / time) as f32).collect()
     }
 
-    /// Two numbers for each label: whether the event came, and the logarithm of how many the baseline expects. Not a number
-    /// where one is no time.
+    /// Returns two values per label: the event indicator, and the log of the expected baseline events. Both are NaN for
+    /// an invalid label.
     pub(crate) fn learned(&self, baseline: &[f32], labels: &[f32]) -> Vec<f32> {
         let of = |label: &f32| match self.0.follow_up(*label) {
             Some(followed) => {
@@ -52,13 +51,13 @@ impl Times {
         labels.iter().flat_map(of).collect()
     }
 
-    /// The probability of the event by the last end, of a record with this output.
+    /// The probability of the event by the end of the last interval, for a record with this output.
     pub(crate) fn probability(baseline: &[f32], output: f32) -> f32 {
         let expected: f64 = baseline.iter().map(|rate| f64::from(*rate)).sum();
         -(-expected * f64::from(output).exp()).exp_m1() as f32
     }
 
-    /// Adds what a record with this output loses.
+    /// Adds one record's loss to `total`.
     pub(crate) fn add_loss(
         &self,
         baseline: &[f32],
@@ -69,8 +68,9 @@ impl Times {
         self.0.add_loss(&baseline.iter().map(hazard).collect::<Vec<_>>(), label, total);
     }
 
-    /// How a record counts as the two outcomes, 1 in all at most: as the second the more, the earlier its event came; without
-    /// one as the first for as long as it was followed. `None` of what is no time.
+    /// Splits a record between two outcomes, with a total weight of at most 1. An earlier event gives more weight to
+    /// the second. A censored record counts towards the first, in proportion to its follow-up. Returns `None` for an
+    /// invalid label.
     pub(crate) fn outcomes(&self, label: f32) -> Option<[f64; 2]> {
         let followed = self.0.follow_up(label)?;
         let through = (followed.whole as f64 + followed.part) / self.0.count() as f64;
@@ -80,8 +80,9 @@ impl Times {
         })
     }
 
-    /// What it adds to the [moments](tributary_job::family::trees::Outcomes::moments), by their places: the end at which it was
-    /// last seen, shared by two where it was between them, and the interval of its event.
+    /// Returns a record's contributions to the [moments](tributary_job::family::trees::Outcomes::moments) as
+    /// `(index, value)`: the end of its follow-up, interpolated between the two nearest interval ends, and the interval
+    /// of its event.
     pub(crate) fn moments(&self, label: f32) -> Vec<(usize, f64)> {
         let Some(FollowUp { whole, part, event, .. }) = self.0.follow_up(label) else {
             return Vec::new();
@@ -99,7 +100,7 @@ mod tests {
     fn a_record_counts_its_event_against_what_was_to_be_expected() {
         let times = Times::new(&[1.0, 3.0]).unwrap();
         let baseline = [0.5, 0.2];
-        // The event after half of the second interval; followed to the end without one; no time.
+        // Three cases: an event halfway through the second interval, censoring at the end, and a missing time.
         let learned = times.learned(&baseline, &[2.0, -9.0, f32::NAN]);
         for (found, wanted) in learned.iter().zip([1.0, 0.6f32.ln(), 0.0, 0.7f32.ln()]) {
             assert!((found - wanted).abs() < 1e-6, "{learned:?}");

@@ -1,4 +1,4 @@
-//! Estimates what the transformers trainer takes of its device's memory, from a job's public sizes.
+//! Estimates the transformers trainer's device memory from a job's public sizes.
 //!
 //! `python/tests/test_transformers_trainer.py` compares the estimate with the tensors that a pass allocates.
 
@@ -34,7 +34,7 @@ pub struct Footprint {
     pub positions: u32,
 }
 
-/// What the estimate needs of either family.
+/// The model dimensions on which the estimate depends.
 struct Sizes {
     parameters: u64,
     linear_parameters: u64,
@@ -109,7 +109,7 @@ impl Footprint {
         })
     }
 
-    /// All of it.
+    /// Returns the total estimate in bytes.
     pub fn total_bytes(&self) -> u64 {
         self.base_bytes.saturating_add(self.working_bytes)
     }

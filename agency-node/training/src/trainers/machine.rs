@@ -15,13 +15,13 @@ use crate::compute::{Compute, Precision, has_cuda};
 /// transformers trainer is preferred.
 const LARGE_BASE: u64 = 2_000_000_000;
 
-/// Main memory of a transformers trainer whose model is on a GPU: Python, CUDA's libraries, and tensors on their way.
+/// Main memory of a transformers trainer whose model is on a GPU: Python, CUDA's libraries, and tensors in transfer.
 const HOST_BYTES_PER_GPU: u64 = 4 << 30;
 
 /// A machine's settings for training. They are not part of any job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Machine {
-    /// What may train.
+    /// Which trainers may be used.
     pub kind: TrainerKind,
     /// Device, precision and threads.
     pub compute: Compute,
@@ -64,7 +64,8 @@ impl Machine {
         is_wanted && !model_types(model, allowed).is_empty()
     }
 
-    /// What training a model takes of main memory. A GPU's memory is checked by the trainer, before the job is accepted.
+    /// Estimates the main memory needed to train a model. A GPU's memory is checked by the trainer, before the job is
+    /// accepted.
     pub fn memory(
         &self,
         (model, data): (&ModelSpec, &DataSpec),

@@ -1,4 +1,4 @@
-//! Makes the trainer that a model's family names, for nodes and simulations alike.
+//! Selects and builds the trainer for a model family, for both nodes and simulations.
 
 mod footprint;
 mod machine;
@@ -24,25 +24,26 @@ use crate::trainer::Trainer;
 use crate::trees::TreesTrainer;
 use tributary_data::assets::Assets;
 
-/// What may train.
+/// Which trainers may be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum TrainerKind {
-    /// Whatever the model needs.
+    /// Use the trainer that the model needs.
     #[default]
     #[serde(alias = "torch")]
     Auto,
-    /// Nothing but this program itself: no model that needs libtorch.
+    /// Use only the built-in trainers. Models that need libtorch are refused.
     Reference,
-    /// As `auto`, but the transformers trainer tunes every pretrained language model that the policy allows it.
+    /// As `auto`, but the transformers trainer fine-tunes every pretrained language model for which the policy allows
+    /// it.
     Transformers,
 }
 
 impl TrainerKind {
-    /// What can be written for it; `torch` means `auto`.
+    /// The values accepted in settings and options; `torch` means `auto`.
     pub const NAMES: [&str; 4] = ["auto", "reference", "torch", "transformers"];
 
-    /// Its name.
+    /// Returns the name used in settings.
     pub fn name(self) -> &'static str {
         match self {
             Self::Auto => "auto",
@@ -88,7 +89,7 @@ pub fn takes_long(model: &ModelSpec, device: Device) -> bool {
     }
 }
 
-/// [`Trainer::name`] of what trains a model.
+/// [`Trainer::name`] of the trainer for a model.
 pub fn name_of(model: &ModelSpec) -> &'static str {
     match model.family().trained_by() {
         TrainedBy::Reference => "reference",
@@ -102,12 +103,12 @@ pub fn name_of(model: &ModelSpec) -> &'static str {
     }
 }
 
-/// The trainer for a model of such data, with what `compute` allows. A base model is among
-/// the assets. `process` is asked for only where the family needs the program. Callers first ask
-/// [`Machine::uses_transformers`], and then use [`transformers::open`] instead.
+/// Builds the trainer for a model and its data, within the limits of `compute`. Base models are loaded from `assets`.
+/// `process` is called only if the libtorch trainer is needed. If [`Machine::uses_transformers`] is true, call
+/// [`transformers::open`] instead.
 ///
 /// # Errors
-/// A model that does not fit the data, or one that is not trained here, with what to do.
+/// The model does not fit the data, or cannot be trained here. The message gives the remedy.
 pub fn make(
     kind: TrainerKind,
     (model, data): (&ModelSpec, &DataSpec),
@@ -142,7 +143,7 @@ pub fn make(
         TrainedBy::Program if kind == TrainerKind::Reference => {
             let family = model.family().name();
             Err(format!(
-                "the reference trainer knows no model of the family {family:?}: that needs {PROGRAM}, which \
+                "the reference trainer does not support the model family {family:?}: that needs {PROGRAM}, which \
                  `trainer = \"auto\"` or `--trainer auto` allows"
             ))
         }
@@ -157,7 +158,7 @@ pub fn make(
     }
 }
 
-/// Bytes that each thread takes for a model that is computed record by record: what it keeps of a record, and for each
+/// Bytes that each thread takes for a model that is computed record by record: one record's activations, and for each
 /// parameter a unit's gradient in f32 and a sum in f64.
 fn bytes_per_thread(model: &ModelSpec, inputs: usize, outputs: usize) -> u64 {
     let record = match model.family().trained_by() {

@@ -37,7 +37,7 @@ pub fn network(
     assets: &Assets,
     allowed: Option<&[String]>,
 ) -> Result<Network, String> {
-    let unserved = || format!("the transformers trainer has no family {:?}", model.family().name());
+    let unserved = || format!("the transformers trainer does not support the model family {:?}", model.family().name());
     let (lora, task, maps, own) = match model {
         ModelSpec::Pretrained(decoder) => {
             let (network, lora) = (&decoder.resolved.network, &decoder.lora);
@@ -90,14 +90,14 @@ pub fn decoder_matches(config: &Path, stated: &DecoderNetwork) -> Result<(), Str
     if DecoderNetwork::describe(&settings).map_err(refuse)? == *stated {
         return Ok(());
     }
-    Err(refuse("the job's model.resolved.network says something else than this file".into()))
+    Err(refuse("the job's model.resolved.network does not match this file".into()))
 }
 
-/// Starts `processes` trainers, by default one for each GPU or one on the CPU, and loads the model in each. They share the
-/// program's threads. Returns them with what the first one says about itself.
+/// Starts `processes` trainers, by default one for each GPU or one on the CPU, and loads the model in each. They share
+/// the program's threads. Returns them with the first process's reported status.
 ///
 /// # Errors
-/// Why the program cannot work or refuses the model, and what to do.
+/// The program fails or refuses the model. The message gives the remedy.
 pub fn open(
     program: &Program,
     processes: Option<NonZeroUsize>,

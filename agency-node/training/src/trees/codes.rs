@@ -1,4 +1,4 @@
-//! The cells of records as the bins that they are in, column by column: what trees are walked through with.
+//! Binned features in column-major order, and the routing of records to leaves.
 
 use std::ops::Range;
 
@@ -8,21 +8,21 @@ use tributary_job::family::trees::{Split, bin, bins};
 
 use crate::batch::Rows;
 
-/// Records are computed as a whole range if they are at least one in so many of it.
+/// A whole row range is evaluated if it has at most this many rows per selected record.
 const MAX_SPAN_PER_RECORD: usize = 4;
 
-/// Fewer records, such as those of one person, are computed one by one.
+/// Selections smaller than this, such as one person's records, are evaluated record by record.
 const MIN_SPAN: usize = 32;
 
-/// Runs of bins up to which comparisons are faster than a table.
+/// Runs of bins up to which comparisons are faster than a lookup table.
 const MAX_COMPARED_RUNS: usize = 3;
 
 /// Some records of a table.
 pub(super) struct Selection<'a> {
     rows: &'a [u32],
-    /// The range from the lowest to the highest, if they are dense in it.
+    /// The enclosing row range, if the selection is dense in it.
     span: Option<Range<usize>>,
-    /// Whether they are that range, in order.
+    /// Whether `rows` is exactly that range, in order.
     is_whole_span: bool,
 }
 
@@ -35,19 +35,19 @@ pub(super) struct Codes {
 
 #[derive(Debug)]
 enum Column {
-    /// Of columns with at most 256 bins.
+    /// A column with at most 256 bins.
     Narrow(Vec<u8>),
     Wide(Vec<u32>),
 }
 
 impl Codes {
-    /// Those of a table.
+    /// Bins a table.
     pub(super) fn of_table(trees: &Trees, table: &Dataset) -> Self {
         let columns = table.columns();
         Self::new(trees, table.len(), |record, column| columns.cell(record as u32, column))
     }
 
-    /// Those of rows of model inputs: one for a number, and one for each value of a category.
+    /// Bins rows of model inputs, in which categories are one-hot encoded.
     pub(super) fn of_rows(trees: &Trees, rows: Rows<'_>) -> Self {
         let starts: Vec<usize> = trees
             .columns
@@ -86,7 +86,7 @@ impl Codes {
         self.records
     }
 
-    /// Bytes that it takes.
+    /// Size in bytes.
     pub(super) fn bytes(&self) -> usize {
         let own = |column: &Column| match column {
             Column::Narrow(codes) => codes.len(),
@@ -128,7 +128,7 @@ impl Codes {
         }
     }
 
-    /// The same for a range of records, whose cells lie side by side.
+    /// Replaces `leaves` with the leaf of each record in a contiguous range.
     pub(super) fn leaves_of_range(
         &self,
         splits: &[Split],
@@ -164,8 +164,8 @@ impl<'a> Selection<'a> {
     }
 }
 
-/// Sets `bit` in the leaf of every record whose bin goes right. A threshold is one run of bins, which a vectorised comparison
-/// tests many times as fast as a table.
+/// Sets `bit` in the leaf of every record whose bin goes right. A threshold is one run of bins, which a vectorised
+/// comparison tests many times as fast as a lookup table.
 fn mark_right(codes: &[u8], right: &[bool], bit: u16, leaves: &mut [u16]) {
     let (mut runs, mut start) = (Vec::new(), 0);
     for run in right.chunk_by(|a, b| a == b) {

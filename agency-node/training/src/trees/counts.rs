@@ -1,4 +1,4 @@
-//! How many records lie in each bin of each column, and with which outcome: what trees ask before they grow.
+//! Histograms of features and outcomes, which are collected before any tree is grown.
 
 use tributary_data::Dataset;
 use tributary_job::family::Trees;
@@ -11,9 +11,11 @@ use crate::numerics::clipping::Weighting;
 use crate::numerics::softmax;
 use crate::survival::times::Times;
 
-/// The sum over units: by outcome; of each column of numbers by bin, of each category by bin and outcome; behind them, of a
-/// label that is a number, count, sum and sum of squares of its cells, and of a time to an event how long records were followed.
-/// Such a label is between two outcomes. A record without a valid label is in none.
+/// Sums clipped counts over units. The layout is: counts per outcome; per bin for each numeric column, or per bin and
+/// outcome for each categorical one; then count, sum and sum of squares of a numeric label, or the follow-up moments of
+/// a survival label.
+///
+/// Numeric and survival labels are split between two outcomes. Records without a valid label are skipped.
 pub(super) fn of_table(
     trees: &Trees,
     (kind, times): (Outcomes, Option<&Times>),
@@ -78,7 +80,7 @@ pub(super) fn of_table(
     total.iter().map(|steps| *steps as f64 / STEPS).collect()
 }
 
-/// The outcomes of a record, with how much it has of each: 1 in all.
+/// Returns a record's outcomes with their weights, which sum to 1.
 fn shares(kind: Outcomes, table: &Dataset, row: u32) -> Option<Vec<(usize, f64)>> {
     let number = table.label_cells(row).first().copied().map(f64::from);
     let high = match kind {

@@ -1,4 +1,4 @@
-//! What a forest's predictions are a sum of, as good as such a sum can be: see [`Trees::explained`].
+//! Features in which a forest's predictions are approximately linear; see [`Trees::explained`].
 
 use tributary_job::family::Trees;
 use tributary_job::family::trees::{Forest, Split};
@@ -10,7 +10,7 @@ use crate::batch::Rows;
 use crate::reference::LastLayer;
 use crate::trainer::{Trainer as _, TrainerError};
 
-/// The sides on which some records are of the forest's last splits, 1 or -1, and what it says of them.
+/// Returns each record's side (1 or -1) of the forest's most recent splits, and its prediction.
 ///
 /// # Errors
 /// As [`Trainer::predict`](crate::Trainer::predict).
@@ -33,7 +33,7 @@ pub(crate) fn last_splits(
     Ok(LastLayer { inputs, width, probabilities })
 }
 
-/// So many splits of the trees that were grown last; fewer if the forest has no more.
+/// Returns up to `count` splits of the most recent trees.
 fn last(forest: &Forest<'_>, count: usize) -> Vec<Split> {
     let trees = (0..forest.grown()).rev();
     trees.flat_map(|number| forest.tree(number).0).take(count).collect()

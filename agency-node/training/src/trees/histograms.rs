@@ -1,5 +1,5 @@
-//! The sum of a round of greedy trees: histograms of gradients by leaf and bucket, laid out as
-//! [`Histograms`] says. Sums are of integers, so neither the order of records nor the number of threads changes a bit.
+//! The sum of a round of greedy trees: histograms of gradients by leaf and bucket, laid out as in [`Histograms`]. Sums
+//! are of integers, so neither the order of records nor the number of threads changes a bit.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -16,15 +16,15 @@ use crate::numerics::clipping::Weighting;
 use crate::numerics::target::Target;
 use crate::trainer::ClippedSum;
 
-/// What one round asks of the records.
+/// The histograms that one round computes.
 pub(super) struct HistogramSum<'a> {
     target: &'a Target,
     weighting: Weighting,
     layout: Histograms,
-    /// `[width - 1][outputs]`.
+    /// The projection of multiclass gradients, `[width - 1][outputs]`.
     sketch: Vec<f32>,
     stages: Vec<Stage>,
-    /// The splits of the tree that gets its leaves.
+    /// The splits of the completed tree, whose leaf values this round determines.
     complete: Vec<Split>,
 }
 
@@ -35,12 +35,12 @@ struct Stage {
     queries: Vec<(usize, Vec<u8>)>,
 }
 
-/// Clipped values of some records, in integer steps.
+/// Clipped derivatives of a block of records, in fixed point.
 struct Block {
     rows: Vec<u32>,
-    /// `[rows][2 * outputs]`: what a record adds to a leaf of the complete tree.
+    /// `[rows][2 * outputs]`: each record's contribution to a leaf of the complete tree.
     derivatives: Vec<i64>,
-    /// `[rows][width]`: what it adds to a bucket. Empty with one output, where that is the same.
+    /// `[rows][width]`: each record's contribution to a bucket. Empty with one output, where it equals `derivatives`.
     sketches: Vec<i64>,
 }
 
@@ -65,7 +65,7 @@ impl<'a> HistogramSum<'a> {
         Self { target, weighting, layout, sketch, stages, complete: forest.candidate(depth) }
     }
 
-    /// The sum over units of these records. `labels` returns those of the given records, and how many numbers each takes.
+    /// Sums the histograms over `units`. `labels` returns the given rows' labels and the number of values per label.
     pub(super) fn sum(
         &self,
         records: &Records,
@@ -124,7 +124,7 @@ impl<'a> HistogramSum<'a> {
             counts.within += usize::from(factor == Some(1.0));
             factors.extend(std::iter::repeat_n(factor.unwrap_or(0.0), unit.len()));
         }
-        // A value that is not finite has the factor 0, and their product, NaN, becomes 0 steps.
+        // A value that is not finite has the factor 0, and their product, NaN, becomes 0 in fixed point.
         let clipped = |values: &[f32], width: usize| {
             let mut clipped = vec![0; values.len()];
             for ((clipped, values), factor) in
@@ -204,7 +204,7 @@ impl<'a> HistogramSum<'a> {
         sums: &mut [i64],
     ) {
         let (selection, mut leaves) = (Selection::new(rows), Vec::new());
-        // The bins of these records side by side, for each narrow column that a stage has asked for.
+        // Gather these records' bins contiguously for each narrow column that a stage examines.
         let mut gathered: BTreeMap<usize, Vec<u8>> = BTreeMap::new();
         for (column, _) in self.stages.iter().flat_map(|stage| &stage.queries) {
             if let Some(all) = codes.narrow(*column) {

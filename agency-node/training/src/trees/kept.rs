@@ -1,4 +1,4 @@
-//! What is known of records from round to round: their bins, and the outputs of all trees so far.
+//! A cache of each record's bins and of the forest's outputs, which persists between rounds.
 
 use std::hash::{DefaultHasher, Hasher as _};
 use std::num::NonZeroUsize;
@@ -14,14 +14,14 @@ use super::parallel::BLOCK;
 use crate::batch::Rows;
 use crate::trainer::KEPT_BYTES;
 
-/// Bytes of splits that are in memory together.
+/// Maximum size in bytes of the splits that are decoded at once.
 const TOGETHER: usize = 1 << 24;
 
-/// What is kept of several tables: simulations compute for many agencies with one trainer.
+/// A least-recently-used cache of tables, because a simulation uses one trainer for many agencies.
 #[derive(Debug, Default)]
 pub(super) struct Kept(Vec<Records>);
 
-/// Which records.
+/// Identifies a set of records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Key {
     Table(TableId),
@@ -29,17 +29,17 @@ enum Key {
     Rows(usize, [u64; 2]),
 }
 
-/// What is kept of some records.
+/// The cached bins and outputs of a set of records.
 #[derive(Debug)]
 pub(super) struct Records {
     key: Key,
     pub(super) codes: Codes,
-    /// The trees that the outputs are of, as the model's parameters have them, and what all begin with.
+    /// The parameters of the trees that `outputs` includes. `start` holds the initial scores.
     trees: Vec<f32>,
     start: Vec<f32>,
-    /// By record, then by output.
+    /// Raw outputs, `[records, outputs]`.
     pub(super) outputs: Vec<f32>,
-    /// What the last round has added to each.
+    /// The last round's change to each output, for momentum.
     steps: Vec<f32>,
 }
 
@@ -56,7 +56,7 @@ impl Kept {
         self.find(Key::Table(table.id()), codes, forest, threads)
     }
 
-    /// The same of rows of model inputs. They are the same if their bits are.
+    /// Returns the entry for rows of model inputs, which are identified by a hash of their bits.
     pub(super) fn of_rows(
         &mut self,
         trees: &Trees,
@@ -73,7 +73,8 @@ impl Kept {
         self.find(key, || Codes::of_rows(trees, rows), forest, threads)
     }
 
-    /// Only what is new in the forest is computed, if it goes on from that of before; no bit depends on it.
+    /// Returns the updated entry for `key`. If the forest extends the cached one, only new trees are evaluated, with
+    /// bit-identical results.
     fn find(
         &mut self,
         key: Key,
@@ -92,7 +93,7 @@ impl Kept {
         &self.0[self.0.len() - 1]
     }
 
-    /// Forgets those that were longest not asked for.
+    /// Evicts the least recently used entries until `wanted` bytes fit.
     fn make_room(&mut self, wanted: usize) {
         let mut held = wanted + self.0.iter().map(Records::bytes).sum::<usize>();
         while held > KEPT_BYTES as usize && !self.0.is_empty() {
@@ -121,7 +122,7 @@ impl Records {
         self.codes.bytes() + size_of::<f32>() * floats
     }
 
-    /// Brings the outputs to those of a forest.
+    /// Updates the outputs to match `forest`.
     fn follow(&mut self, forest: &Forest<'_>, threads: NonZeroUsize) {
         let (all, width) = (forest.grown_parameters(), forest.shape().outputs());
         let goes_on = begins_with(all, &self.trees) && self.start == forest.start();
@@ -133,7 +134,7 @@ impl Records {
         }
         let known = self.trees.len() / forest.shape().tree_len();
         self.trees.extend_from_slice(&all[self.trees.len()..]);
-        // The splits of so many trees at a time: those of long categories take a byte for each value.
+        // Decode the trees in groups, because a categorical split takes one byte per category.
         let each = forest.shape().each();
         let together = each * (TOGETHER / forest.bytes_of_splits().max(1) / each).max(1);
         for first in (known..forest.grown()).step_by(together) {
@@ -176,12 +177,12 @@ impl Records {
     }
 }
 
-/// Whether the bits are the same. Comparing bytes is several times as fast as comparing floats.
+/// Whether `all` starts with `prefix`, bit for bit. Comparing bytes is several times as fast as comparing floats.
 fn begins_with(all: &[f32], prefix: &[f32]) -> bool {
     bytemuck::cast_slice::<f32, u8>(all).starts_with(bytemuck::cast_slice(prefix))
 }
 
-/// Adds what trees say of these records.
+/// Adds the trees' leaf values for these records to `sums`.
 fn add(
     codes: &Codes,
     trees: &[(Vec<Split>, &[f32])],

@@ -1,8 +1,8 @@
 //! [`Trainer`] for boosted trees, in plain Rust.
 //!
-//! A round sums the gradients of the records on either side of the splits that everybody has drawn. The sums are of whole
-//! numbers, so no order of records and no number of threads changes a bit, and one record's part
-//! in them is exactly its own. It must not know where records came from, noise or peers.
+//! A round sums the records' gradients on each side of candidate splits that all parties share. Sums are in fixed
+//! point, so they do not depend on record order or thread count, and each record's contribution is exact. The trainer
+//! must not depend on data sources, noise or peers.
 
 mod codes;
 mod counts;
@@ -49,7 +49,7 @@ pub struct TreesTrainer {
 }
 
 impl TreesTrainer {
-    /// A trainer for a model of such data, which computes with one thread.
+    /// Creates a single-threaded trainer.
     pub fn new(trees: &Trees, data: &DataSpec) -> Self {
         let times = Times::new(&trees.intervals);
         let target = match times {
@@ -60,12 +60,12 @@ impl TreesTrainer {
         let (threads, kept) = (NonZeroUsize::MIN, Kept::default());
         let dimension = trees.total(outputs);
         let (trees, outcomes) = (trees.clone(), Outcomes::of(trees, data));
-        // Without noise nothing is lost by a long gradient.
+        // Without noise, gradients need no bound.
         let target = if trees.way().is_newton() { target } else { target.bounded() };
         Self { trees, target, times, outcomes, outputs, dimension, threads, kept }
     }
 
-    /// The same with so many threads.
+    /// Sets the number of threads.
     #[must_use]
     pub fn with_threads(self, threads: NonZeroUsize) -> Self {
         Self { threads, ..self }
@@ -177,7 +177,7 @@ impl Trainer for TreesTrainer {
         true
     }
 
-    /// The outputs of each record so far are kept, so that a round computes what its last trees have added alone.
+    /// Each record's outputs are cached, so a round evaluates only the newly added trees.
     fn table_sum(
         &mut self,
         parameters: &[f32],
@@ -254,7 +254,7 @@ impl Trainer for TreesTrainer {
         batch: &Batch<'_>,
     ) -> Result<EventLosses, TrainerError> {
         let Some(times) = &self.times else {
-            let what = "measure losses of times to an event";
+            let what = "compute survival losses";
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         };
         check_call(self.dimension, self.trees.inputs(), parameters, batch.rows())?;

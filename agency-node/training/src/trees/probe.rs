@@ -1,5 +1,5 @@
-//! Predictions of a forest for a sample of rows in which one column is replaced: what permutation importance and partial
-//! dependence need.
+//! Predictions of a forest for a sample of rows in which one column is replaced, for permutation importance and partial
+//! dependence.
 //!
 //! Trees are oblivious, so each bit of a leaf index depends on one column. Giving a row another row's cell copies those
 //! bits from the other row's leaf index, and trees that do not split on the column are skipped.

@@ -1,5 +1,4 @@
-//! What records tell about the trees that a round has drawn: sums by leaf, of which contrasts are made, each unit's part
-//! clipped.
+//! Per-leaf gradient sums for a round's candidate trees, projected to contrasts and clipped per unit.
 
 use std::num::NonZeroUsize;
 
@@ -14,13 +13,13 @@ use crate::numerics::clipping::Weighting;
 use crate::numerics::target::Target;
 use crate::trainer::ClippedSum;
 
-/// Steps to one. A unit's part in a value is [`MOST`] at most, and 2^26 units still fit.
+/// The fixed-point representation of 1. A unit adds at most [`MOST`] to a value, so 2^26 units cannot overflow.
 pub(super) const STEPS: f64 = (1u64 << 28) as f64;
 
-/// Most that a unit adds to a value: as many records as one may have, each with one.
+/// A unit's maximum contribution to one value: 1 for each record that a unit may have.
 const MOST: f64 = 256.0;
 
-/// What a sum is made by.
+/// The candidate trees and settings of one round's sum.
 pub(super) struct Summing<'a> {
     trees: &'a Trees,
     target: &'a Target,
@@ -28,29 +27,30 @@ pub(super) struct Summing<'a> {
     candidates: Vec<Vec<Split>>,
     projection: Projection,
     leaves: usize,
-    /// Numbers that a record adds to its leaf: gradients, and with whole leaves second derivatives.
+    /// Number of values that a record adds to its leaf: gradients, plus second derivatives if leaf sums are released
+    /// directly.
     told: usize,
 }
 
 /// How sums by leaf become the round's sum.
 enum Projection {
-    /// They are the round's sum.
+    /// The leaf sums are used unchanged.
     Leaves,
     Contrasts(Vec<Contrast>),
     Centred {
         contrasts: CentredContrasts,
         /// The squared norm of each leaf's features, `[tree][leaf]`.
         squares: Vec<f64>,
-        /// What gradients are multiplied by.
+        /// The factor applied to gradients.
         gain: f32,
     },
 }
 
-/// A sum that is being made, in steps.
+/// A running sum in fixed point.
 struct Total {
-    /// Of units with one record: by tree, leaf and number.
+    /// The sum over one-record units, `[tree][leaf][value]`.
     alone: Vec<i64>,
-    /// Of the others: as the round's sum.
+    /// The sum over multi-record units, already projected.
     several: Vec<i64>,
     non_finite: usize,
     within: usize,
@@ -98,7 +98,7 @@ impl<'a> Summing<'a> {
         }
     }
 
-    /// The sum over units of these records. `labels` says those of the given ones, in order.
+    /// Sums the contributions of `units`. `labels` returns the given rows' labels and the number of values per label.
     pub(super) fn sum(
         &self,
         records: &Records,
@@ -138,7 +138,7 @@ impl<'a> Summing<'a> {
         Total { alone, several, non_finite: 0, within: 0 }
     }
 
-    /// What each record adds to its leaf of any tree; not a number where its label is none, or the model is not finite.
+    /// Returns the derivatives that each record adds to its leaves. An invalid label or a non-finite model gives NaN.
     fn told(&self, records: &Records, rows: &[u32], labels: &Labels<'_>) -> Vec<f32> {
         let outputs = self.target.outputs();
         let mut told = Vec::with_capacity(rows.len() * self.told);
@@ -193,10 +193,10 @@ impl<'a> Summing<'a> {
         }
     }
 
-    /// The squared norm of the features of each of so many records, whose leaves are `[tree][record]`.
+    /// Returns the squared norm of each record's leaf features. `leaves` is `[tree][record]`.
     fn feature_squares(&self, leaves: &[Vec<u16>], records: usize) -> Vec<f64> {
         let Projection::Centred { squares, .. } = &self.projection else {
-            // Whatever the leaf, a record has the same size in every tree.
+            // The norm is the same for every leaf.
             return vec![self.trees.weight(); records];
         };
         let intercept = CentredContrasts::intercept();
@@ -239,7 +239,7 @@ impl<'a> Summing<'a> {
         }
     }
 
-    /// From sums by tree, leaf and number to those of the round.
+    /// Projects sums of shape `[tree][leaf][value]` to the round's vector.
     fn of_leaves(&self, sums: Vec<f64>) -> Vec<f64> {
         let contrasts = match &self.projection {
             Projection::Leaves => return sums,
@@ -261,7 +261,7 @@ impl<'a> Summing<'a> {
 }
 
 impl Total {
-    /// What a unit's part is multiplied by; `None` where it is left out.
+    /// Returns a unit's clip factor, or `None` if it is not finite, and updates the counters.
     fn factor(&mut self, weighting: Weighting, squared: f64) -> Option<f64> {
         let factor = weighting.factor(squared);
         self.non_finite += usize::from(factor.is_none());
@@ -278,7 +278,7 @@ impl Total {
     }
 }
 
-/// Towards zero, so that no part grows.
+/// Converts a value to fixed point. Rounding towards zero ensures that no contribution grows.
 pub(super) fn steps(value: f64) -> i64 {
     (value.clamp(-MOST, MOST) * STEPS) as i64
 }

@@ -1,4 +1,4 @@
-//! Trees against the same arithmetic, slow and obvious, and what their sums promise.
+//! Tests of the tree trainer against naive implementations and its sensitivity bounds.
 
 use tributary_job::spec::{FeatureSpec, LabelSpec, LabelValues, Transform};
 use tributary_job::{Job, JobSpec, Manifest};
@@ -77,7 +77,7 @@ fn grown(text: &str, count: usize) -> (Job, TreesTrainer, Vec<f32>) {
     (job, trainer, state.parameters)
 }
 
-/// What a record's outputs are, by its cells and every tree in turn.
+/// Computes a record's output by walking every tree.
 fn output(forest: &Forest<'_>, row: &[f32]) -> f32 {
     let cells = [row[0], row[1..].iter().position(|v| *v > 0.0).map_or(f32::NAN, |at| at as f32)];
     let mut output = forest.start()[0];
@@ -178,7 +178,7 @@ fn a_greedy_round_sums_histograms_and_leaves_whatever_the_threads() {
     assert_eq!(one.clipped_gradient_sum(&parameters, &batch, 1e6).unwrap().sum, sum);
 }
 
-/// The same job, about the time until somebody comes back.
+/// Returns the test job with a survival label.
 fn of_times() -> String {
     let model = "family = \"trees\", depth = 3";
     let times = JOB.replace(model, &format!("{model}, intervals = [1, 2.5, 7]"));
@@ -218,7 +218,7 @@ fn no_record_counts_more_in_the_first_round_than_is_planned() {
     }
 }
 
-/// The same job, about a number.
+/// Returns the test job with a numeric label.
 fn of_amounts() -> String {
     JOB.replace("positive = \"1\", negative = \"0\"", "min = 0, max = 1")
 }
@@ -275,7 +275,7 @@ fn without_noise(text: &str) -> String {
     format!("{before}mode = \"none\" }}{after}")
 }
 
-/// What sensitivity counts on: alone or among others, a unit's part is the same, and within the clip norm.
+/// The sensitivity bound relies on this: a unit's contribution is independent of other units and within the clip norm.
 #[test]
 fn one_unit_moves_the_sum_by_its_own_part_alone() {
     let of_times = of_times();
@@ -309,7 +309,7 @@ fn one_unit_moves_the_sum_by_its_own_part_alone() {
                 assert!(moved > 0.0 && moved <= clip * (1.0 + 1e-6), "{unit}: {moved} of {clip}");
             }
         }
-        // A record is never clipped, whatever is predicted of it.
+        // A single record is never clipped, whatever its prediction.
         let batch = Batch::new(Rows::new(&inputs, 4).unwrap(), &labels).unwrap();
         assert_eq!(trainer.clipped_gradient_sum(&parameters, &batch, norm).unwrap().within, 300);
     }

@@ -1,9 +1,8 @@
-//! Reading a column of text as windows of tokens.
+//! Reads a text column as token windows.
 //!
-//! Strictly for the operator, who wants to know what is wrong, and tolerantly for a node that
-//! answers to somebody else: there a bad row costs itself alone. Which windows a row or a person
-//! becomes depends on that row or person alone, so that a unit more or less changes nothing else.
-//! Knows no model.
+//! Strict reading reports the first error to the local user. Tolerant reading, which a node uses for jobs, skips only
+//! the invalid row. The windows of a row or person depend only on that row or person, so adding or removing a privacy
+//! unit affects no other.
 
 use std::collections::HashMap;
 
@@ -23,9 +22,9 @@ use crate::table::cells::Cells;
 use crate::table::classes::Classes;
 use crate::table::groups::GroupColumns;
 
-/// Reads a table and calls `window` for each window (as [`Cells::plain`], with its person), until it has
-/// said `limit` times that it keeps one. Windows of a person follow each other, persons come in the order
-/// of their first row. A text with a label is one window, in file order.
+/// Reads a table and calls `window` for each window (in [`Cells::plain`], with its person) until the callback has
+/// accepted `limit` of them. A person's windows are consecutive, and persons are ordered by their first row. A labelled
+/// text is one window, in file order.
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,
@@ -63,7 +62,7 @@ pub(crate) fn read_table(
     reading.end(out.kept, limit, out.skipped)
 }
 
-/// A specification's columns in one table, and how its texts become tokens.
+/// The resolved columns of a specification in one table, and the encoders for its texts.
 struct Reader<'a> {
     text: &'a TextSpec,
     person: Option<usize>,
@@ -73,7 +72,7 @@ struct Reader<'a> {
     tokenizer: Tokenizer,
     answers: Option<Answers>,
     conversations: Option<Conversations>,
-    /// How windows are cut of which tokens will be hidden.
+    /// The window builder for a masked language model.
     masked: Option<MaskedWindows>,
 }
 
@@ -84,7 +83,7 @@ impl<'a> Reader<'a> {
         text: &'a TextSpec,
         assets: &Assets,
     ) -> Result<Self, DataError> {
-        // The text, then whose it is, then its label, then its groups.
+        // Column order: text, person, label, groups.
         let mut columns = vec![text.column.clone()];
         let person = spec.person_column.as_ref().map(|column| want(&mut columns, column));
         let label = (!spec.is_language_model()).then(|| want(&mut columns, &spec.label.column));
@@ -101,7 +100,7 @@ impl<'a> Reader<'a> {
         Ok(Self { text, person, label, groups, pair, tokenizer, answers, conversations, masked })
     }
 
-    /// Hands a row's windows on, or joins its text to those of its person; whether it has a text.
+    /// Emits a row's windows, or appends its text to those of its person. Returns whether the row has a text.
     fn read(
         &self,
         row: &Row,
@@ -154,8 +153,8 @@ impl<'a> Reader<'a> {
         Ok(true)
     }
 
-    /// A text that is one window, or two that are compared, of which the second has the numbers of tokens that are only read;
-    /// whether they have tokens.
+    /// Emits a labelled text, or a text pair, as one window. The second text of a pair is encoded as input-only tokens.
+    /// Returns false if a text has no tokens.
     fn whole(&self, row: &Row, cell: &str, out: &mut Windows<'_>) -> Result<bool, RowProblem> {
         let tokens = |cell: &str| {
             let mut tokens = Vec::new();
@@ -177,7 +176,7 @@ impl<'a> Reader<'a> {
         Ok(true)
     }
 
-    /// Ends the tokens of a text, or of all texts of a person, and cuts them into windows.
+    /// Appends a separator to the tokens of a text, or of all texts of a person, and splits them into windows.
     fn cut(&self, mut tokens: Vec<u32>, out: &mut Windows<'_>) {
         tokens.push(self.tokenizer.separator());
         out.cells.continues = false;
@@ -193,12 +192,12 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Hands windows on, up to a limit.
+/// Passes windows to a callback, up to a limit.
 struct Windows<'a> {
     window: &'a mut dyn FnMut(&Cells) -> bool,
     limit: usize,
     kept: usize,
-    /// The window at hand.
+    /// The current window.
     cells: Cells,
     skipped: Skipped,
 }

@@ -1,4 +1,4 @@
-//! Windows by row and by person, and what bad rows do.
+//! Tests of windowing by row and by person, and of invalid rows.
 
 use super::*;
 use crate::Dataset;
@@ -75,12 +75,12 @@ fn a_bad_row_costs_itself_alone_and_the_strict_reader_names_its_line() {
         (b"who,says\na,\xff\n", "not UTF-8"),
         (b"who,says\n", "empty"),
         (b"who,says\na,\n", "empty"),
-        (b"who,say\na,b\n", "is \"say\" meant"),
+        (b"who,say\na,b\n", "did you mean \"say\""),
     ] {
         let error = Dataset::read_csv(text, &spec).unwrap_err().to_string();
         assert!(error.contains(says), "{error}");
     }
-    // No usable row is an empty table for a node, which answers no question about cells.
+    // A node treats a table without usable rows as empty, so that no error reveals anything about its cells.
     assert!(Dataset::read_tolerant(&b"who,says\n,\n"[..], &spec).unwrap().0.is_empty());
 }
 
@@ -198,7 +198,7 @@ fn texts_with_labels_are_one_window_each_by_a_tokenizer_of_the_jobs_hash() {
     assert!(!data.is_language_model() && data.input_width() == 3);
     assert_eq!((skipped.empty_texts, skipped.unknown_labels), (1, 1));
     for (spec, assets, says) in [
-        (spec(6, &sha256), &assets, "has 5 tokens, the job says 6"),
+        (spec(6, &sha256), &assets, "has 5 tokens, but the job specifies 6"),
         (spec(5, &"0".repeat(64)), &assets, "put it there"),
         (spec(5, &sha256), &Assets::none(), "no folder of public files"),
     ] {

@@ -1,25 +1,23 @@
-//! What a tokenizer's file may do. It is a small program that a researcher has chosen, and it runs on agencies' texts before
-//! anything is hidden: whether a node takes long, or needs much memory, must not tell what is in a cell.
-//!
-//! Knows no text.
+//! Limits on tokenizer files. A tokenizer is a small program that a researcher chooses and that runs on agencies' raw
+//! texts, so a node's time and memory use under it must not reveal the content of a cell.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
-/// How much longer replacements may make a text, all together.
+/// Maximum factor by which all replacements together may lengthen a text.
 const GROWTH: f64 = 16.0;
 
-/// Checks the text of a file.
+/// Validates the content of a tokenizer file.
 ///
 /// # Errors
-/// What it does that no public tokenizer needs.
+/// A description of a forbidden behaviour, which no public tokenizer needs.
 pub(super) fn check(file: &[u8]) -> Result<(), String> {
     let file: Value =
-        serde_json::from_slice(file).map_err(|error| format!("is no tokenizer: {error}"))?;
+        serde_json::from_slice(file).map_err(|error| format!("is not a tokenizer: {error}"))?;
     let dropout = file.pointer("/model/dropout").and_then(Value::as_f64);
     if dropout.is_some_and(|dropout| dropout != 0.0) {
         return Err(
-            "draws at random how a text is cut (dropout): a record would be another one each time"
+            "tokenizes at random (dropout), so a record's tokens would differ each time"
                 .to_owned(),
         );
     }
@@ -27,7 +25,7 @@ pub(super) fn check(file: &[u8]) -> Result<(), String> {
     match parts.map(growth).product::<f64>() {
         growth if growth <= GROWTH => Ok(()),
         growth => Err(format!(
-            "makes texts up to {growth:.0} times longer before it cuts them; {GROWTH} times is allowed"
+            "makes texts up to {growth:.0} times longer before tokenizing them; {GROWTH} times is allowed"
         )),
     }
 }
@@ -35,14 +33,14 @@ pub(super) fn check(file: &[u8]) -> Result<(), String> {
 /// Longest replacement of a single character in Unicode's own normal forms (of U+FDFA), bytes.
 const LONGEST: f64 = 33.0;
 
-/// How many times longer a part, with all parts in it, can make a text.
+/// Returns the maximum factor by which a tokenizer component, including nested ones, can lengthen a text.
 fn growth(part: &Value) -> f64 {
     let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or_default().to_owned();
     let own = match part.get("type").and_then(Value::as_str) {
         Some("Replace") => {
             let content = text(part.get("content")).len() as f64;
             match text(part.pointer("/pattern/String")).len() {
-                // An expression may fit between any two characters, as nothing does.
+                // A regular expression, like an empty pattern, can match between any two characters.
                 0 => 1.0 + content,
                 pattern => content / pattern as f64,
             }
@@ -57,7 +55,8 @@ fn growth(part: &Value) -> f64 {
     own.max(1.0) * inner.flatten().map(growth).product::<f64>()
 }
 
-/// Of SentencePiece's table of replacements: the length of an index, the index, and texts that end with a zero byte.
+/// Returns the longest replacement in SentencePiece's table, which holds the length of an index, the index, and
+/// zero-terminated texts.
 fn longest_replacement(table: &str) -> usize {
     let table = BASE64_STANDARD.decode(table).unwrap_or_default();
     let Some((index, rest)) = table.split_first_chunk::<4>() else { return 0 };
@@ -82,11 +81,12 @@ mod tests {
                     .as_bytes(),
             )
         };
-        // A blank becomes a mark of three bytes in Llama's files.
+        // Llama's tokenizers replace a space with a three-byte marker.
         assert_eq!(file(vec![replace("\u{2581}")], Value::Null), Ok(()));
         assert!(file(vec![replace("aaaa"); 10], Value::Null).unwrap_err().contains("times longer"));
         assert!(file(Vec::new(), json!(0.1)).unwrap_err().contains("dropout"));
-        // Runs of blanks become one; an expression that fits between characters grows with each step.
+        // Collapsing runs of spaces is allowed. A regex that matches between characters lengthens the text at each
+        // step.
         let expression = |pattern: &str| json!({ "type": "Replace", "pattern": { "Regex": pattern }, "content": "~" });
         assert_eq!(file(vec![expression(" {2,}")], Value::Null), Ok(()));
         assert!(file(vec![expression("(?=~)"); 34], Value::Null).is_err());

@@ -1,7 +1,6 @@
-//! A `tokenizer.json` of Hugging Face's tokenizers: the tokens of a text, and those that mean something
-//! to a model.
+//! A wrapper for Hugging Face's `tokenizer.json` that encodes text and resolves special tokens.
 //!
-//! Everything follows from the file and the specification. Knows no table and no model.
+//! Its behaviour depends only on the file and the specification.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,18 +16,18 @@ use crate::assets::Assets;
 use crate::error::DataError;
 use crate::language::prompts::Piece;
 
-/// Names under which files keep the token that stands for a hidden one.
+/// Conventional names of the mask token.
 const MASKS: [&str; 3] = ["[MASK]", "<mask>", "<|mask|>"];
 
-/// Names under which files keep the token that ends a text.
+/// Conventional names of the end-of-text token.
 const ENDS: [&str; 5] = ["[SEP]", "</s>", "<|endoftext|>", "<|end_of_text|>", "<eos>"];
 
-/// What a tokenizer is used for.
+/// The way in which texts become rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// A text with a label is one row, cut at the context, with the special tokens around it.
+    /// A labelled text is one row, truncated to the context length and enclosed in the special tokens.
     Whole,
-    /// Texts are joined and cut into windows: there are no special tokens but what separates them.
+    /// Texts are concatenated and split into windows. The separator is the only special token.
     Windows,
 }
 
@@ -40,7 +39,7 @@ impl Vocabulary {
     /// Reads a `tokenizer.json`.
     ///
     /// # Errors
-    /// [`DataError::Tokenizer`] if it is none.
+    /// [`DataError::Tokenizer`] if the file is not a tokenizer.
     pub fn from_file(path: &Path) -> Result<Self, DataError> {
         tokenizers::Tokenizer::from_file(path).map(Self).map_err(|error| {
             let problem = format!("{}: {error}", path.display());
@@ -58,7 +57,7 @@ impl Vocabulary {
         self.0.id_to_token(id)
     }
 
-    /// The number of a token.
+    /// Returns the ID of a token.
     pub fn id(&self, name: &str) -> Option<u32> {
         self.0.token_to_id(name)
     }
@@ -69,7 +68,7 @@ impl Vocabulary {
     }
 }
 
-/// A tokenizer's file.
+/// A loaded `tokenizer.json`.
 #[derive(Debug)]
 pub(crate) struct TokenFile {
     file: tokenizers::Tokenizer,
@@ -85,11 +84,11 @@ pub(crate) struct TokenFile {
 }
 
 impl TokenFile {
-    /// The file with this SHA-256, which must have so many tokens.
+    /// Loads the tokenizer with this SHA-256 and checks its vocabulary size.
     ///
     /// # Errors
-    /// [`DataError::Tokenizer`] if it is missing, is not a tokenizer, has another number of tokens, or lacks a
-    /// token that the reading needs.
+    /// [`DataError::Tokenizer`] if the file is missing, is not a tokenizer, has a different vocabulary size, or lacks a
+    /// required special token.
     pub(crate) fn open(
         (sha256, vocabulary): (&str, u32),
         text: &TextSpec,
@@ -107,7 +106,7 @@ impl TokenFile {
         })?;
         let found = file.get_vocab_size(true);
         if found != vocabulary as usize {
-            return Err(refuse(format!("{name} has {found} tokens, the job says {vocabulary}")));
+            return Err(refuse(format!("{name} has {found} tokens, but the job specifies {vocabulary}")));
         }
         file.with_padding(None);
         let cut = (form == Form::Whole).then(|| tokenizers::TruncationParams {
@@ -145,7 +144,7 @@ impl TokenFile {
             out.special = special.map(|(id, token)| (token.content, id)).collect();
             out.special.sort_by_key(|(name, id)| (std::cmp::Reverse(name.len()), *id));
         }
-        // The name of a special token in somebody's text is text.
+        // Treat the name of a special token in a record as plain text.
         out.file.set_encode_special_tokens(true);
         Ok(out)
     }
@@ -155,7 +154,7 @@ impl TokenFile {
         self.separator
     }
 
-    /// The token that stands for a hidden one.
+    /// Returns the mask token.
     pub(crate) fn mask(&self) -> u32 {
         self.mask
     }
@@ -168,7 +167,8 @@ impl TokenFile {
 
     /// Appends the tokens of a text; false if it cannot be read.
     pub(crate) fn encode(&self, text: &str, out: &mut Vec<u32>) -> bool {
-        // The file is a researcher's. A text on which its parts break costs its own row and not the node, which others would see.
+        // The researcher chooses the tokenizer. A panic on one text must drop only that row, because other parties
+        // would notice a node failure.
         let encode = || self.file.encode(text, self.form == Form::Whole);
         match catch_unwind(AssertUnwindSafe(encode)) {
             Ok(Ok(encoding)) => out.extend_from_slice(encoding.get_ids()),
@@ -177,8 +177,8 @@ impl TokenFile {
         true
     }
 
-    /// The tokens of a text in which special tokens stand by their names, each with its bytes in the text. `None` if the
-    /// text cannot be read, or the job has no conversations.
+    /// Tokenizes a text, recognising special tokens by name, and returns each token with its byte range. Returns `None`
+    /// if tokenization fails or the job has no conversations.
     pub(crate) fn encode_with_spans(&self, text: &str) -> Option<Vec<(u32, Range<usize>)>> {
         let file = self.with_special.as_ref()?;
         let encoding = catch_unwind(AssertUnwindSafe(|| file.encode(text, false))).ok()?.ok()?;
@@ -191,7 +191,7 @@ impl TokenFile {
         self.special.iter().map(|(_, id)| *id)
     }
 
-    /// Whether a text's first word becomes what it would be behind a space, as SentencePiece has it.
+    /// Returns whether the first word of a text is tokenized as if a space preceded it, as in SentencePiece.
     pub(crate) fn begins_with_space(&self) -> bool {
         let mut tokens = Vec::new();
         self.encode("a", &mut tokens);
@@ -199,14 +199,14 @@ impl TokenFile {
         first.is_some_and(|token| token.starts_with('\u{2581}'))
     }
 
-    /// The special tokens in a text, and what stands between them.
+    /// Splits a text into special tokens and the plain text between them.
     pub(crate) fn pieces(&self, mut text: &str) -> Vec<Piece> {
         let mut pieces = Vec::new();
         let there: Vec<_> = self.special.iter().filter(|(name, _)| text.contains(name)).collect();
         loop {
             let found = there.iter();
             let found = found.filter_map(|(name, id)| Some((text.find(name)?, name, *id)));
-            // Of those that begin at one place the longest, which comes first.
+            // On a tie the longest name wins, because the list is sorted longest first.
             let Some((at, name, id)) = found.min_by_key(|(at, ..)| *at) else { break };
             let (before, after) = text.split_at(at);
             pieces.extend((!before.is_empty()).then(|| Piece::Text(before.to_owned())));
@@ -227,7 +227,7 @@ impl TokenFile {
         names.iter().find_map(|name| self.file.token_to_id(name))
     }
 
-    /// One of the usual names, or what a line feed becomes if that is one token.
+    /// Finds the end-of-text token by its conventional names, falling back to a line feed if that is a single token.
     fn end_of_text(&self, path: &Path) -> Result<u32, DataError> {
         let mut line_feed = Vec::new();
         self.encode("\n", &mut line_feed);
@@ -235,17 +235,17 @@ impl TokenFile {
         self.named(&ENDS).or(one).ok_or_else(|| {
             let (name, names) = (path.display(), ENDS.join(", "));
             let problem =
-                format!("{name} has no token that ends a text ({names}) and none for a line feed");
+                format!("{name} has no end-of-text token ({names}) and no line feed token");
             DataError::Tokenizer { problem }
         })
     }
 
-    /// What the file puts around a single text.
+    /// Returns the special tokens that the tokenizer adds before and after a single text.
     fn frame(&self) -> [Vec<u32>; 2] {
         let Ok(encoding) = self.file.encode("a", true) else { return Default::default() };
         let tokens = || encoding.get_ids().iter().zip(encoding.get_special_tokens_mask());
         if tokens().all(|(_, special)| *special == 1) {
-            // It cannot be told which of them come first.
+            // Leading and trailing tokens cannot be distinguished.
             return Default::default();
         }
         let is_special = |(_, special): &(&u32, &u32)| **special == 1;

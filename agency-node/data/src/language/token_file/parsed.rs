@@ -1,25 +1,26 @@
-//! Tokenizers that are parsed once for many tables: that takes longer than the texts of a small one.
+//! A cache of parsed tokenizers for reading many tables. Parsing takes longer than tokenizing a small table.
 //!
-//! What is kept has never seen a text; every table gets a copy. A node reads one table for a job, and keeps none.
+//! A cached tokenizer never sees any text, because every table gets a copy. A node reads one table per job and does not
+//! use the cache.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tokenizers::Tokenizer;
 
-/// By the SHA-256 of their files.
+/// Tokenizers by the SHA-256 of their files.
 type ByHash = Mutex<BTreeMap<String, Tokenizer>>;
 
 static KEPT: Mutex<Weak<ByHash>> = Mutex::new(Weak::new());
 
-/// While this process has one of these, each tokenizer's file is parsed once.
+/// A guard that keeps the process-wide cache alive. While one exists, each tokenizer file is parsed only once.
 #[derive(Debug)]
 pub struct KeptTokenizers {
     _all: Arc<ByHash>,
 }
 
 impl KeptTokenizers {
-    /// From now on.
+    /// Enables the cache until the last guard is dropped.
     #[must_use]
     pub fn begin() -> Self {
         let mut kept = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
@@ -29,7 +30,7 @@ impl KeptTokenizers {
     }
 }
 
-/// The tokenizer of this hash, by `parse` unless it is kept.
+/// Returns the cached tokenizer with this hash, or calls `parse`.
 pub(super) fn or_parse<E>(
     sha256: &str,
     parse: impl FnOnce() -> Result<Tokenizer, E>,

@@ -1,4 +1,4 @@
-//! Tokenizers as their makers write them: byte-level pairs for a decoder, special tokens for an encoder.
+//! Tests with realistic tokenizers: byte-level BPE for a decoder, and special tokens for an encoder.
 
 use serde_json::{Value, json};
 use tokenizers::pre_tokenizers::byte_level::ByteLevel;
@@ -23,7 +23,7 @@ fn file(added: &[Value], parts: Value) -> Value {
     file
 }
 
-/// As GPT-2's: every byte has a token, two merges, and one token that ends a text.
+/// A GPT-2 style tokenizer: a token per byte, two merges, and an end-of-text token.
 fn byte_level(end: &str) -> Value {
     let mut alphabet: Vec<char> = ByteLevel::alphabet().into_iter().collect();
     alphabet.sort_unstable();
@@ -40,7 +40,7 @@ fn byte_level(end: &str) -> Value {
     file(&[special(258, end)], parts)
 }
 
-/// As BERT's: a text stands between two special tokens.
+/// A BERT style tokenizer, which puts a text between two special tokens.
 fn framed() -> Value {
     let token = |name: &str| json!({ "SpecialToken": { "id": name, "type_id": 0 } });
     let text = json!({ "Sequence": { "id": "A", "type_id": 0 } });
@@ -97,11 +97,11 @@ fn masked(data: &mut DataSpec) {
 fn byte_level_pairs_are_read_by_decoders_whatever_the_text() {
     let table = "says\nthe th\u{e9}\n";
     let rows = read(&byte_level("<|endoftext|>"), |_| (), table).unwrap();
-    // The end, "the", a blank, "th", the two bytes of the accent, the end.
+    // End-of-text, "the", a space, "th", the two bytes of the accented letter, end-of-text.
     assert_eq!((rows.len(), rows[0], rows[1], rows[3]), (12, 258.0, 257.0, 256.0));
     assert!(rows[2] < 256.0 && rows[4] < 256.0 && rows[5] < 256.0);
     assert_eq!(rows[6..], [rows[5], 258.0, PADDING, PADDING, PADDING, PADDING]);
-    // Without such a name a line feed separates texts.
+    // Without a recognised end-of-text token, a line feed separates texts.
     let rows = read(&byte_level("<|other|>"), |_| (), table).unwrap();
     assert!(rows[0] < 256.0 && rows[0] == rows[7]);
     let refused = read(&byte_level("<|endoftext|>"), masked, table).unwrap_err();
@@ -119,7 +119,7 @@ fn masked_windows_stand_between_the_special_tokens_of_their_file() {
     let rows = read(&framed(), of_person, table).unwrap();
     let wanted = [[begin, 4.0, 5.0, end, end, 3.0], [begin, 6.0, 5.0, end, PADDING, 3.0]];
     assert_eq!(rows, wanted.concat());
-    // With a label a text is one row, whole.
+    // A labelled text becomes a single row.
     let labelled = |data: &mut DataSpec| data.label = LabelSpec::binary("who", "x", "y");
     let rows = read(&framed(), labelled, table).unwrap();
     assert_eq!(rows, [1.0, 4.0, 5.0, 2.0, PADDING, 1.0, 6.0, 5.0, 2.0, PADDING]);
@@ -128,10 +128,10 @@ fn masked_windows_stand_between_the_special_tokens_of_their_file() {
         data.text.iter_mut().for_each(|text| text.context = 2);
     };
     let refused = read(&framed(), narrow, table).unwrap_err();
-    assert!(refused.contains("2 tokens around a text, the context is 2"), "{refused}");
+    assert!(refused.contains("2 special tokens to each text, but the context length is 2"), "{refused}");
 }
 
-/// As GPT-2's tokenizer keeps it: learned with the word, so that a question ends where its last word does.
+/// GPT-2's tokenizer attaches a space to the following word, so the prompt ends with its last word.
 #[test]
 fn the_space_before_an_answer_is_learned_with_it() {
     let asked = |data: &mut DataSpec| {

@@ -1,4 +1,4 @@
-//! What an expression says about one row.
+//! Evaluation of an expression for one row.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -9,16 +9,16 @@ use crate::source::{Cell, Number, Row, Zone};
 use tributary_value::calendar::{Moment, Pattern};
 use tributary_value::matching::{composed, is_missing};
 
-/// Where an expression's columns stand in a row, and which clock moments are told by.
+/// The evaluation context: the positions of the expression's columns in a row, and the time zone.
 #[derive(Clone, Copy)]
 pub(super) struct Inputs<'p> {
     pub(super) places: &'p [usize],
     pub(super) zone: &'p Zone,
-    /// Whether functions of texts get days in one spelling.
+    /// Whether text functions receive dates in canonical form.
     pub(super) spells_days: bool,
 }
 
-/// The value of a part.
+/// Evaluates a node.
 pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Value<'a> {
     let value_of = |node: &'a Node| value(node, row, inputs);
     match node {
@@ -26,7 +26,8 @@ pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Val
         Node::Text(text) => Value::Text(Cow::Borrowed(text)),
         Node::Column(column) => {
             let Some(place) = inputs.places.get(*column) else { return Value::Missing };
-            // A number by the ways of its column; `t` stays a text, which mappings compare.
+            // Use the number that the column's format yields. A single character such as `t` stays a text, because
+            // mappings compare it as one.
             match (row.meaning(*place), row.cell(*place)) {
                 (Some(Number::Missing), _) => Value::Missing,
                 (Some(Number::Finite(number)), Cell::Text(text)) if text.len() > 1 => {
@@ -46,7 +47,7 @@ pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Val
     }
 }
 
-/// Whether a function of dates gets something that is not a date.
+/// Returns whether a date function receives a value that is not a date.
 pub(super) fn lacks_date(node: &Node, row: &Row, inputs: Inputs<'_>) -> bool {
     let lacks = |node: &Node| lacks_date(node, row, inputs);
     let is_none =
@@ -81,7 +82,7 @@ fn finite<'a>(value: f64) -> Value<'a> {
     if value.is_finite() { Value::Number(value) } else { Value::Bad }
 }
 
-/// A number, or the value that stands for there being none.
+/// Converts a value to a number. The error is the missing or invalid value to propagate.
 fn number<'a>(value: &Value<'_>) -> Result<f64, Value<'a>> {
     match value {
         Value::Missing => Err(Value::Missing),
@@ -112,8 +113,8 @@ fn text<'a>(value: Value<'a>) -> Result<Cow<'a, str>, Value<'a>> {
     }
 }
 
-/// A day or moment as it is written whatever else is in its column: for the sake of one time programs write `00:00:00` behind
-/// all days.
+/// Returns a date or timestamp in a canonical form that is independent of other rows. If one value has a time,
+/// exporting programs append `00:00:00` to all dates of the column.
 fn spelled(text: Cow<'_, str>) -> Cow<'_, str> {
     const DAY: usize = "YYYY-MM-DD".len();
     let trimmed = text.trim();
@@ -123,7 +124,7 @@ fn spelled(text: Cow<'_, str>) -> Cow<'_, str> {
     Cow::Owned(Moment { seconds, ..moment }.to_string())
 }
 
-/// A moment. Who asks for one says that `20240131` is no number.
+/// Converts a value to a timestamp. Since a date is expected, `20240131` is read as one.
 fn moment<'a>(value: &Value<'_>, zone: &Zone) -> Result<Moment, Value<'a>> {
     let of_text = |text: &str| match Moment::parse_instant(text) {
         Some((moment, offset)) => Some(zone.told(moment, offset)),
@@ -138,13 +139,13 @@ fn moment<'a>(value: &Value<'_>, zone: &Zone) -> Result<Moment, Value<'a>> {
     }
 }
 
-/// What an operator gives, or the value that stands for there being nothing.
+/// Applies a binary operator. The error is the missing or invalid value to propagate.
 fn binary<'a>(
     operator: Operator,
     left: Value<'a>,
     right: impl FnOnce() -> Value<'a>,
 ) -> Result<Value<'a>, Value<'a>> {
-    // Of `and` and `or` one side alone may decide, even if the other is missing.
+    // One operand can determine the result of `and` or `or`, even if the other is missing.
     let decides = |side: &Value<'_>| matches!((operator, side), (Operator::Logic { decisive }, Value::Truth(side)) if decisive == *side);
     if decides(&left) {
         return Ok(left);
@@ -164,15 +165,15 @@ fn binary<'a>(
     })
 }
 
-/// Day and second of a text that is a date; of a day alone its beginning.
+/// Parses a text to its day and second of the day. A date without a time is midnight.
 fn date(text: &str) -> Option<(i64, u32)> {
-    // No date is shorter, and most texts are.
+    // Fast path: a date has at least 8 characters, and most texts are shorter.
     let text = Some(text.trim()).filter(|text| text.len() >= 8)?;
     Moment::parse(text).map(|moment| (moment.days, moment.seconds.unwrap_or(0)))
 }
 
-/// Two numbers by size, two dates by time, two texts letter by letter; a text is neither more nor
-/// less than a number.
+/// Compares numbers numerically, dates chronologically and texts lexicographically. A text and a number are not
+/// comparable.
 fn compare<'a>(left: &Value<'a>, right: &Value<'a>) -> Result<Ordering, Value<'a>> {
     match (left, right, number(left), number(right)) {
         (Value::Missing, ..) | (_, Value::Missing, ..) => Err(Value::Missing),
@@ -181,7 +182,7 @@ fn compare<'a>(left: &Value<'a>, right: &Value<'a>) -> Result<Ordering, Value<'a
             match (date(left), date(right)) {
                 (Some(left), Some(right)) => Ok(left.cmp(&right)),
                 (None, None) => Ok(composed(left.trim()).cmp(&composed(right.trim()))),
-                // Something that is not a date is neither before nor after one.
+                // A date cannot be ordered against other text.
                 _ => Err(Value::Bad),
             }
         }
@@ -205,7 +206,7 @@ fn equal(left: &Value<'_>, right: &Value<'_>) -> Option<bool> {
     })
 }
 
-/// What a function gives, or the value that stands for there being nothing.
+/// Calls a function. The error is the missing or invalid value to propagate.
 fn call<'a>(
     function: Function,
     arguments: &'a [Node],
@@ -276,7 +277,7 @@ fn two<'a, T>(
     }
 }
 
-/// The first of the hundred years that two digits may mean, if somebody says so.
+/// Returns the optional argument that gives the first year of the century for two-digit years.
 pub(super) fn first_year(node: Option<&Node>) -> Option<u16> {
     match node {
         Some(Node::Number(year)) if year.fract() == 0.0 && (0.0..=9999.0).contains(year) => {
@@ -290,7 +291,7 @@ fn count(node: Option<&Node>) -> usize {
     if let Some(Node::Number(number)) = node { *number as usize } else { 0 }
 }
 
-/// FNV-1a, then mixed so that the remainder depends on every bit. Splits tables; hides nothing.
+/// FNV-1a with a final mix, so that a remainder depends on every bit. It partitions tables and provides no privacy.
 fn hash(bytes: &[u8]) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325u64;
     for byte in bytes {

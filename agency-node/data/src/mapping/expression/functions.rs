@@ -1,46 +1,46 @@
-//! The functions of the language: their names and what they take.
+//! The names and signatures of the expression language's functions.
 
 use super::Node;
 use super::evaluate::first_year;
 use tributary_value::calendar::{Moment, Pattern};
 
-/// What a function computes.
+/// A built-in function.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Function {
     /// `if(condition, then, otherwise)`.
     If,
     /// `coalesce(a, b, ...)`: the first that is not missing.
     Coalesce,
-    /// `missing(a)`: whether it is.
+    /// `missing(a)`: whether `a` is missing.
     Missing,
     /// `in(a, b, c, ...)`: whether a is one of the others.
     In,
-    /// A number of a number.
+    /// A unary numeric function.
     OfNumber(fn(f64) -> f64),
-    /// Nearest whole number, or to so many digits after the point.
+    /// Rounds to the nearest integer, or to a given number of decimal places.
     Round,
-    /// One of several numbers.
+    /// A reduction over several numbers, such as `min`.
     OfNumbers(fn(f64, f64) -> f64),
-    /// A part of a date, if it has that.
+    /// A component of a date, or missing if the date lacks it.
     OfDate(fn(Moment) -> Option<f64>),
     /// The time from one date to another.
     OfDates(fn(Moment, Moment) -> f64),
-    /// `date(a, 'DD.MM.YYYY')`: a date that is written otherwise than YYYY-MM-DD; `date(a, 'D-MON-YY', 1930)` says which
-    /// hundred years two digits mean.
+    /// `date(a, 'DD.MM.YYYY')` parses a date that is not written as YYYY-MM-DD. In `date(a, 'D-MON-YY', 1930)`,
+    /// two-digit years mean 1930 to 2029.
     Date,
-    /// Texts joined.
+    /// Concatenates texts.
     Concat,
-    /// A text of a text.
+    /// A unary text function.
     OfText(fn(&str) -> String),
     /// `first(a, n)`: the first n characters.
     First,
     /// `last(a, n)`: the last n characters.
     Last,
-    /// `part(a, n)`: 1 to n, the same for the same text, to split a table by people.
+    /// `part(a, n)`: a hash partition from 1 to n, for splitting a table by person.
     Part,
 }
 
-/// Name, function, fewest and most arguments.
+/// Name, function, and minimum and maximum number of arguments.
 #[derive(Clone, Copy)]
 pub(super) struct Signature(&'static str, Function, usize, usize);
 
@@ -75,15 +75,15 @@ const FUNCTIONS: &[Signature] = &[
 ];
 
 impl Signature {
-    /// That of a name.
+    /// Looks up a function's signature by name.
     pub(super) fn of(name: &str) -> Result<Self, String> {
         FUNCTIONS.iter().copied().find(|known| known.0 == name).ok_or_else(|| {
             let known: Vec<&str> = FUNCTIONS.iter().map(|known| known.0).collect();
-            format!("unknown function {name}; known are {}", known.join(", "))
+            format!("unknown function {name}; the available functions are {}", known.join(", "))
         })
     }
 
-    /// Its function, if that can take these arguments.
+    /// Validates the arguments and returns the function.
     pub(super) fn check(self, arguments: &[Node]) -> Result<Function, String> {
         let Self(name, function, fewest, most) = self;
         if !(fewest..=most).contains(&arguments.len()) {
@@ -104,17 +104,17 @@ impl Signature {
                 Ok(function)
             }
             _ => Err(format!(
-                "the second argument of {name} is a whole number from {least} to {largest}"
+                "the second argument of {name} must be a whole number from {least} to {largest}"
             )),
         }
     }
 }
 
-/// Whether these are the further arguments of `date`.
+/// Validates the pattern and year arguments of `date`.
 fn check_date(pattern: Option<&Node>, year: Option<&Node>) -> Result<(), String> {
     let has_year = year.is_none() || first_year(year).is_some();
     let (Some(Node::Text(pattern)), true) = (pattern, has_year) else {
-        let problem = "the second argument of date is a pattern like 'DD.MM.YYYY', and the third a year like 1930";
+        let problem = "the second argument of date must be a pattern like 'DD.MM.YYYY', and the third a year like 1930";
         return Err(problem.into());
     };
     Pattern::new(pattern, first_year(year)).map(drop).map_err(|problem| {

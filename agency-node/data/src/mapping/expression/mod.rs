@@ -1,10 +1,10 @@
-//! A small language for what a row's cells say together: `years(born, visit)`,
-//! `weight / (height * height)`, `if(delay > 15, '1', '0')`.
+//! A small expression language over the cells of one row: `years(born, visit)`, `weight / (height * height)`,
+//! `if(delay > 15, '1', '0')`.
 //!
-//! Numbers, 'texts', names of columns (in `backquotes` where they are not plain words), `+ - * /`,
-//! `== != < <= > >=`, `and or not`, and the functions of `functions.rs`. There are no loops, no
-//! variables and no way to another row. A missing cell makes a result missing; what cannot be
-//! computed (a text times two, a division by zero) is bad and counts like NaN.
+//! It has numbers, 'texts', column names (in `backquotes` unless they are plain words), `+ - * /`, `== != < <= > >=`,
+//! `and or not`, and the functions of `functions.rs`. It has no loops, no variables and no access to other rows. A
+//! missing cell makes the result missing. An undefined operation, such as multiplying a text or dividing by zero, gives
+//! an invalid result that is treated like NaN.
 
 mod evaluate;
 mod functions;
@@ -21,7 +21,7 @@ pub(super) use self::functions::Function;
 use crate::source::column_format::ColumnFormat;
 use crate::source::{Row, Zone};
 
-/// Longest text of an expression, bytes.
+/// Maximum length of an expression in bytes.
 const MAX_LENGTH: usize = 4000;
 
 /// A parsed expression.
@@ -32,7 +32,7 @@ pub(crate) struct Expression {
     spells_days: bool,
 }
 
-/// A part of it.
+/// A node of the syntax tree.
 #[derive(Debug, Clone)]
 enum Node {
     Number(f64),
@@ -47,7 +47,7 @@ enum Node {
 
 #[derive(Debug, Clone, Copy)]
 enum Operator {
-    /// `or`, which a side that is true decides, or `and`.
+    /// `or` or `and`. `decisive` is the operand value that short-circuits: true for `or`, false for `and`.
     Logic {
         decisive: bool,
     },
@@ -59,18 +59,18 @@ enum Operator {
     Arithmetic(fn(f64, f64) -> f64),
 }
 
-/// What it says about a row.
+/// The value of an expression for one row.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Value<'a> {
-    /// A cell that it needs is missing.
+    /// A required cell is missing.
     Missing,
-    /// It cannot be computed.
+    /// The result is undefined.
     Bad,
     /// A finite number.
     Number(f64),
     /// A text.
     Text(Cow<'a, str>),
-    /// Yes or no.
+    /// A boolean.
     Truth(bool),
 }
 
@@ -78,7 +78,7 @@ impl Expression {
     /// Parses an expression.
     ///
     /// # Errors
-    /// What is wrong and where, in words.
+    /// A description of the error and its position.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if text.len() > MAX_LENGTH {
             return Err(format!("an expression of more than {MAX_LENGTH} bytes"));
@@ -87,12 +87,12 @@ impl Expression {
         Ok(Self { root, columns, spells_days: false })
     }
 
-    /// Whether functions of texts get days in one spelling.
+    /// Sets whether text functions receive dates in canonical form.
     pub(crate) fn spell_days(&mut self, spells_days: bool) {
         self.spells_days = spells_days;
     }
 
-    /// The columns that it reads, in the order in which their cells are to be given.
+    /// Returns the columns that the expression reads, in the order in which their positions must be passed.
     pub(crate) fn columns(&self) -> &[String] {
         &self.columns
     }
@@ -120,30 +120,31 @@ impl Expression {
         formats
     }
 
-    /// One that reads the same columns and always holds.
+    /// Returns an expression that lists the same columns and is always true.
     pub(crate) fn always(&self) -> Self {
         let one = || Box::new(Node::Number(1.0));
         Self { root: Node::Binary(Operator::Equal { same: true }, one(), one()), ..self.clone() }
     }
 
-    /// Whether it is nothing but a column's name.
+    /// Returns whether the expression is only a column name.
     pub(crate) fn is_column(&self) -> bool {
         matches!(self.root, Node::Column(_))
     }
 
-    /// What it says about a row; `places` has the cell of each column, and moments are told by the clock of `zone`.
+    /// Evaluates the expression. `positions` gives each column's index in `row`, and timestamps are converted to
+    /// `zone`.
     pub(crate) fn value<'a>(&'a self, row: &'a Row, places: &[usize], zone: &Zone) -> Value<'a> {
         let spells_days = self.spells_days;
         evaluate::value(&self.root, row, Inputs { places, zone, spells_days })
     }
 
-    /// Whether it is bad because something is not a date that should be one.
+    /// Returns whether a date function receives a value that is not a date.
     pub(crate) fn lacks_date(&self, row: &Row, places: &[usize], zone: &Zone) -> bool {
         let spells_days = self.spells_days;
         evaluate::lacks_date(&self.root, row, Inputs { places, zone, spells_days })
     }
 
-    /// Whether it holds of a row: nothing but a clear yes does.
+    /// Returns whether the expression is true for a row. Missing and invalid results count as false.
     pub(crate) fn holds(&self, row: &Row, places: &[usize], zone: &Zone) -> bool {
         self.value(row, places, zone) == Value::Truth(true)
     }

@@ -1,4 +1,4 @@
-//! From text to a tree, by precedence climbing.
+//! A precedence-climbing parser for expressions.
 
 use std::cmp::Ordering;
 
@@ -6,7 +6,7 @@ use super::functions::Signature;
 use super::{Node, Operator};
 use crate::source::names::want_once;
 
-/// Deepest nesting.
+/// Maximum nesting depth.
 const MAX_DEPTH: usize = 64;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -23,13 +23,13 @@ enum Token {
 /// Two-character symbols first.
 const SYMBOLS: [&str; 13] = ["==", "!=", "<=", ">=", "<", ">", "+", "-", "*", "/", "(", ")", ","];
 
-/// The tree and the columns that it names.
+/// Returns the syntax tree and the columns that it refers to.
 pub(super) fn parse(text: &str) -> Result<(Node, Vec<String>), String> {
     let mut parser = Parser { tokens: tokens(text)?, at: 0, columns: Vec::new() };
     let root = parser.expression(0, 0)?;
     match parser.peek() {
         None => Ok((root, parser.columns)),
-        Some((token, at)) => Err(format!("{} at character {at} is one too many", shown(token))),
+        Some((token, at)) => Err(format!("unexpected {} at character {at}", shown(token))),
     }
 }
 
@@ -43,7 +43,7 @@ fn tokens(text: &str) -> Result<Vec<(Token, usize)>, String> {
         let (token, length) = if first == '\'' || first == '`' {
             let inside = rest.get(1..).unwrap_or_default();
             let Some((text, end)) = unquoted(inside, first) else {
-                return Err(format!("the {first} at character {at} has no end"));
+                return Err(format!("the {first} at character {at} is never closed"));
             };
             (if first == '`' { Token::Quoted(text) } else { Token::Text(text) }, end + 2)
         } else if first.is_ascii_digit() {
@@ -61,7 +61,7 @@ fn tokens(text: &str) -> Result<Vec<(Token, usize)>, String> {
         } else if let Some(symbol) = SYMBOLS.iter().find(|symbol| rest.starts_with(**symbol)) {
             (Token::Symbol(symbol), symbol.len())
         } else {
-            return Err(format!("{first:?} at character {at} has no meaning here"));
+            return Err(format!("{first:?} at character {at} is not valid here"));
         };
         tokens.push((token, at));
         rest = rest.get(length..).unwrap_or_default();
@@ -111,7 +111,7 @@ impl Parser {
         }
     }
 
-    /// An expression whose operators bind at least as tightly as `least`.
+    /// Parses an expression whose operators have a binding power of at least `min_power`.
     fn expression(&mut self, least: u8, depth: usize) -> Result<Node, String> {
         if depth > MAX_DEPTH {
             return Err(format!("nested more than {MAX_DEPTH} deep"));
@@ -124,10 +124,10 @@ impl Parser {
             self.at += 1;
             let right = self.expression(power + 1, depth + 1)?;
             left = Node::Binary(operator, Box::new(left), Box::new(right));
-            // a < b < c would compare an answer with a number.
+            // `a < b < c` would compare a boolean with a number.
             let again = self.peek().and_then(|(token, _)| super::parse::operator(token));
             if power == COMPARISON && again.is_some_and(|(_, power)| power == COMPARISON) {
-                return Err("comparisons do not follow each other: use and".into());
+                return Err("comparisons cannot be chained: use and".into());
             }
         }
         Ok(left)
@@ -135,7 +135,7 @@ impl Parser {
 
     fn operand(&mut self, depth: usize) -> Result<Node, String> {
         let Some((token, _)) = self.tokens.get(self.at).cloned() else {
-            return Err("it ends too early".into());
+            return Err("the expression ends too early".into());
         };
         self.at += 1;
         match token {
@@ -147,7 +147,7 @@ impl Parser {
             }
             Token::Word(word) if self.accept("(") => self.call(&word, depth),
             Token::Word(word) if word == "and" || word == "or" => {
-                Err(format!("{word:?} needs something on its left"))
+                Err(format!("{word:?} needs a left operand"))
             }
             Token::Word(word) => Ok(self.column(&word)),
             Token::Symbol("-") => {

@@ -1,4 +1,4 @@
-//! What the language says, how it treats what is missing, and what it refuses.
+//! Tests of expression results, missing values and syntax errors.
 
 use proptest::prelude::*;
 
@@ -69,7 +69,7 @@ fn the_language() {
         ("year('20240310') + month(20240310)", "2027"),
         ("hour('2024-03-10 05:00:00 UTC')", "6"),
         ("hour(date('3/10/2024 5:00 UTC', 'M/D/YYYY'))", "6"),
-        // As `[written]` gives it.
+        // A date that a `[written]` section has already parsed.
         ("date('1999-12-24', 'DD.MM.YYYY')", "'1999-12-24'"),
         ("concat(lower(word), '/', upper('x'), '/', a)", "'type 2/X/6'"),
         ("first(word, 4)", "'Type'"),
@@ -117,12 +117,12 @@ fn mistakes_are_named() {
     for (text, words) in [
         ("", "ends too early"),
         ("a +", "ends too early"),
-        ("a b", "b at character 3 is one too many"),
+        ("a b", "unexpected b at character 3"),
         ("(a", "\")\" is missing at the end"),
-        ("f(a)", "unknown function f; known are if, coalesce"),
+        ("f(a)", "unknown function f; the available functions are if, coalesce"),
         ("if(a)", "if takes 3 arguments, not 1"),
         ("in(a)", "in takes 2 to 1000"),
-        ("'abc", "has no end"),
+        ("'abc", "is never closed"),
         ("a = 1", "'=' at character 3"),
         ("1.2.3", "not a number"),
         ("1 < a < 3", "use and"),
@@ -131,7 +131,7 @@ fn mistakes_are_named() {
         ("first(a, 0)", "whole number"),
         ("part(a, b)", "whole number"),
         ("* 2", "where a value is expected"),
-        ("and a", "on its left"),
+        ("and a", "a left operand"),
     ] {
         let error = with(text, &CELLS).unwrap_err();
         assert!(error.contains(words), "{text}: {error}");
@@ -152,11 +152,11 @@ fn parts_are_about_equal_and_the_same_for_the_same_text() {
         counts[part.parse::<usize>().unwrap() - 1] += 1;
     }
     assert!(counts.iter().all(|n| (900..1100).contains(n)), "{counts:?}");
-    // Written down: a table split by an older version stays split the same way.
+    // The value is pinned so that splits made by older versions stay the same.
     assert_eq!(with("part('patient-1', 1000)", &[]).as_deref(), Ok(PINNED));
 }
 
-/// Part of `patient-1` among a thousand.
+/// The expected value of `part('patient-1', 1000)`.
 const PINNED: &str = "301";
 
 proptest! {

@@ -1,4 +1,5 @@
-//! A mapping applied to batches: once for each cell that comes, or for each combination of the cells that a rule reads.
+//! Applies a mapping to dictionary-encoded batches. A rule is evaluated once per distinct cell, or per distinct
+//! combination of its inputs.
 
 use super::{Mapped, put};
 use crate::error::DataError;
@@ -6,31 +7,31 @@ use crate::source::batch::Coded;
 use crate::source::dictionary::Dictionary;
 use crate::source::{Batch, Cell, Row};
 
-/// What stays from one batch to the next.
+/// State that is reused across batches.
 #[derive(Default)]
 pub(super) struct Batches {
     input: Batch,
-    /// The chosen columns, and behind them the row filter.
+    /// The selected columns, followed by the row filter.
     made: Vec<Derived>,
-    /// What the filter says: as cells, by code and by row.
+    /// The filter's results as an encoded column. `holds` has them by code, and `keep` by row.
     verdicts: Coded,
     holds: Vec<bool>,
     keep: Vec<bool>,
 }
 
-/// A column that is made of others.
+/// A column that is derived from source columns.
 enum Derived {
-    /// Of one, whose codes it keeps.
+    /// Derived from one column, whose dictionary codes it reuses.
     OfOne(usize),
-    /// Of several, or of none.
+    /// Derived from several columns, or from none.
     OfMany(Box<Combinations>),
 }
 
 struct Combinations {
-    /// The columns that it is made of, each with its cells by code.
+    /// The position of each input column, with its cells by code.
     inputs: Vec<(usize, Row)>,
     dictionary: Dictionary,
-    /// The codes of a row, and its cells with their places.
+    /// Scratch space: the current row's input codes. `row` and `positions` hold the corresponding cells.
     key: Vec<u8>,
     row: Row,
     places: Vec<usize>,
@@ -58,7 +59,7 @@ impl Mapped<'_> {
             if let (None, [place]) = (source.rule, source.places.as_slice())
                 && let Some(taken) = input.columns.get_mut(*place).filter(|_| is_only(place))
             {
-                // It stays as it is, and nobody else needs it.
+                // The column is unchanged and has no other reader, so it can be moved.
                 std::mem::swap(column, taken);
                 continue;
             }
@@ -82,7 +83,7 @@ impl Mapped<'_> {
 }
 
 impl Derived {
-    /// Of the columns at these places, where so many are read in all.
+    /// Creates a column derived from the given positions. `width` is the total number of inputs of all derived columns.
     fn of(places: &[usize], width: usize) -> Self {
         if let [place] = places {
             return Self::OfOne(*place);
@@ -96,7 +97,7 @@ impl Derived {
         }))
     }
 
-    /// Makes the column of a batch. `put` writes the cell that follows from those at some places of a row.
+    /// Computes this column for a batch. `put` writes the cell that is derived from the given positions of a row.
     fn make(
         &mut self,
         input: &Batch,

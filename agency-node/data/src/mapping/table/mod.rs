@@ -1,4 +1,4 @@
-//! A table seen through a mapping.
+//! A table adapter that applies a mapping.
 
 mod batches;
 
@@ -15,7 +15,7 @@ use crate::source::{Batch, Cell, Notes, Row, Table, Unmapped, Zone};
 use tributary_settings::nearest::nearest;
 use tributary_value::matching::fold;
 
-/// Distinct unlisted codes that are kept per column.
+/// Maximum distinct unlisted codes that are recorded per column.
 const KEPT_CODES: usize = 200;
 
 /// A mapped table.
@@ -23,22 +23,22 @@ pub struct Mapped<'a> {
     inner: Box<dyn Table + 'a>,
     mapping: &'a Mapping,
     sources: Vec<ColumnSource<'a>>,
-    /// Where the inputs of the row filter stand.
+    /// The positions of the row filter's inputs.
     filter: Vec<usize>,
-    /// How columns of the file are written, and where they stand.
+    /// The position and declared format of each source column under `[written]`.
     written: Vec<(usize, &'a ColumnFormat)>,
-    /// Where the inputs of the persons' column stand.
+    /// The positions of the person column's inputs.
     names: Option<Vec<usize>>,
     input: Row,
     batches: Batches,
     zone: Zone,
     filtered: u64,
     observed: bool,
-    /// The column that says whose a row is: its cells stay as they are, or two people could become one.
+    /// The person identifier column. Its cells are never reformatted, because that could merge two people.
     persons: Option<String>,
 }
 
-/// How one of the chosen columns comes about.
+/// The source of one selected column.
 struct ColumnSource<'a> {
     /// `None` if a column of the file is taken as it is.
     rule: Option<(&'a str, &'a Rule)>,
@@ -48,7 +48,7 @@ struct ColumnSource<'a> {
 }
 
 impl<'a> Mapped<'a> {
-    /// Looks at a table through a mapping.
+    /// Wraps a table with a mapping.
     pub fn new(inner: Box<dyn Table + 'a>, mapping: &'a Mapping) -> Self {
         Self {
             inner,
@@ -66,12 +66,12 @@ impl<'a> Mapped<'a> {
         }
     }
 
-    /// Also keeps codes that no code table lists, for a report to the owner.
+    /// Enables recording of the codes that no code table lists, for the local data report.
     pub fn observed(self) -> Self {
         Self { observed: true, ..self }
     }
 
-    /// For a job that counts persons by a column.
+    /// Sets the job's person identifier column.
     pub fn of_persons(self, column: Option<&str>) -> Self {
         Self { persons: column.map(|column| column.trim().to_owned()), ..self }
     }
@@ -98,8 +98,8 @@ impl<'a> Mapped<'a> {
         }
     }
 
-    /// Refuses a rule that was found by its letters for a column of the file that it does not read: a label `y` would
-    /// be taken for a feature `Y`.
+    /// Rejects a rule that matched only by name folding if the file has a distinct column of the requested name.
+    /// Otherwise a label `y` would be confused with a feature `Y`.
     fn check_alike(&self, column: &str, name: &str, rule: &Rule) -> Result<(), MappingError> {
         if column == name {
             return Ok(());
@@ -111,13 +111,13 @@ impl<'a> Mapped<'a> {
             return Ok(());
         }
         let problem = format!(
-            "the file has a column {column:?} of its own, and names that differ only in how they are written mean one \
-             column. If both are meant, add a rule without a setting for that one: {column:?} = {{}} under columns"
+            "the file already has a column {column:?}, and spelling variants of a name refer to the same column. To \
+             keep both, add an empty rule for the file's column: {column:?} = {{}} under columns"
         );
         Err(MappingError::new(format!("columns.{name}"), problem))
     }
 
-    /// Brings cells of the file into the form in which rules and the filter read them.
+    /// Applies missing-value codes, column formats and the time zone before rules and the filter read the cells.
     fn prepare(&self, input: &mut Row, cells: Places) {
         self.mapping.missing.blank(input);
         for (column, written) in &self.written {
@@ -132,7 +132,8 @@ impl<'a> Mapped<'a> {
         }
     }
 
-    /// Makes a row of the next one of the file that the filter lets through, which is read into `input`.
+    /// Reads source rows into `input` until one passes the filter, and maps it to `row`. Returns false at the end of
+    /// the table.
     fn map_row(&mut self, input: &mut Row, row: &mut Row) -> Result<bool, DataError> {
         while self.inner.next(input)? {
             if let Some(defect) = input.defect() {
@@ -163,7 +164,7 @@ impl<'a> Mapped<'a> {
         Ok(false)
     }
 
-    /// Which rule asked for a column that the file does not have.
+    /// Attributes an error about a source column to the rule that reads the column.
     fn blame(&self, error: DataError) -> DataError {
         let column = match &error {
             DataError::MissingColumn { column, .. }
@@ -258,7 +259,7 @@ impl Table for Mapped<'_> {
     }
 }
 
-/// Writes the cell that a rule makes of those at some places of a row; without a rule it is the one that is there.
+/// Writes the cell that a rule derives from the given input positions, or copies the input cell if there is no rule.
 fn put(
     rule: Option<(&str, &Rule)>,
     (input, places): (&Row, &[usize]),
@@ -274,7 +275,7 @@ fn put(
     }
 }
 
-/// Brings a moment that says how far its clock is from UTC to the dataset's clock.
+/// Converts a timestamp with a UTC offset to the dataset's time zone.
 fn localise(row: &mut Row, at: usize, zone: &Zone) {
     if let Cell::Text(text) = row.cell(at)
         && let Some(local) = zone.localised(text)
@@ -283,7 +284,7 @@ fn localise(row: &mut Row, at: usize, zone: &Zone) {
     }
 }
 
-/// Columns of the file that are needed, each once.
+/// The source columns to read, without duplicates.
 #[derive(Default)]
 struct NeededColumns {
     names: Vec<String>,

@@ -1,4 +1,4 @@
-//! Drawn files: columns `c0`, `c1` and so on, with cells of every kind.
+//! Random files: columns `c0`, `c1` and so on, with cells of every kind.
 
 use std::fs::File;
 use std::path::Path;
@@ -41,7 +41,7 @@ const TYPES: [&str; 24] = [
     "fixed_len_byte_array(2) _ (FLOAT16)",
 ];
 
-/// Texts that mean something, or nearly so, between bars.
+/// Texts with a special meaning, and near misses, separated by bars.
 const TEXTS: &[u8] = b"a|b|A| a |a\0|| |NA|NaN|-99|-99.0|true|f|1|1.0|07|2,5|1.234|50,0|12 %|$5|1e3|inf|\xff|caf\xc3\xa9|\
     2024-01-31|2023-07-01T23:30:00Z|2024-03-01 08:00:00-04|31/01/2024|03/04/2024|20240131|12:30|\
     a text of more than fifteen bytes|a text of more than fifteen bytez";
@@ -54,7 +54,7 @@ pub(super) fn types(dice: &mut Dice, width: usize) -> Vec<&'static str> {
     (0..width).map(|_| dice.of(&TYPES)).collect()
 }
 
-/// One of about so many.
+/// Returns one of about `values` distinct integers.
 fn whole(dice: &mut Dice, values: usize) -> i64 {
     match dice.one_in(30) {
         true => dice.of(&[-99, -1, 20_240_131, 1 << 24, 1 << 32, 1_700_000_000_000, i64::MIN >> 2]),
@@ -76,7 +76,7 @@ fn text(dice: &mut Dice, values: usize) -> Vec<u8> {
     }
 }
 
-/// Columns of these types, some of them without missing cells, written in any way.
+/// Writes columns of these types with random writer settings. Some columns have no missing cells.
 pub(super) fn parquet(dice: &mut Dice, path: &Path, types: &[&str], rows: usize) {
     let field = |(of, name): (&&str, String)| {
         let repetition = dice.of(&["optional", "optional", "required"]);
@@ -88,7 +88,7 @@ pub(super) fn parquet(dice: &mut Dice, path: &Path, types: &[&str], rows: usize)
         .set_writer_version(dice.of(&[WriterVersion::PARQUET_1_0, WriterVersion::PARQUET_2_0]))
         .set_compression(dice.of(&[Compression::UNCOMPRESSED, Compression::SNAPPY]))
         .set_dictionary_enabled(!dice.one_in(4))
-        // Pages behind a full dictionary have their values in them.
+        // Once the dictionary is full, later pages use plain encoding.
         .set_dictionary_page_size_limit(dice.of(&[100, 1 << 20]))
         .set_data_page_row_count_limit(dice.of(&[40, 1000, 20_000]))
         .set_write_batch_size(20);
@@ -174,7 +174,7 @@ pub(super) fn csv(dice: &mut Dice, path: &Path, width: usize, rows: usize) {
     std::fs::write(path, lines.join(line_end)).unwrap();
 }
 
-/// One table in both formats: many numbers that come again, few numbers, and many long texts.
+/// One table in both formats: many recurring numbers, few numbers, and many long texts.
 pub(super) fn long(parquet: &Path, csv: &Path, rows: i64) {
     let many: Vec<i64> = (0..rows).map(|row| row * 7919 % 90_001).collect();
     let few: Vec<i64> = (0..rows).map(|row| row % 11).collect();

@@ -1,5 +1,5 @@
-//! Batches against rows: drawn files, mappings and questions give the same sums, counts and errors either way, and use up
-//! the same randomness.
+//! Differential tests of batch against row execution. Random files, mappings and queries must give the same sums,
+//! counts and errors, and consume the same randomness.
 
 mod files;
 mod questions;
@@ -13,7 +13,7 @@ use super::*;
 use crate::mapping::{Mapped, Mapping};
 use crate::source::{Batch, open};
 
-/// Draws the parts of a case.
+/// A random generator for test cases.
 struct Dice(ChaCha20Rng);
 
 impl Dice {
@@ -34,7 +34,7 @@ impl Dice {
     }
 }
 
-/// A table that gives out all of its rows in one of the two ways.
+/// A table that yields either only rows or only batches.
 struct Either<'a> {
     table: Mapped<'a>,
     by_batches: bool,
@@ -60,7 +60,7 @@ impl Table for Either<'_> {
     }
 }
 
-/// What both ways say of a file; `None` if both refuse it.
+/// Runs a query both ways and returns the common result, or `None` if both reject the file.
 fn compare(path: &Path, mapping: &str, spec: &QuerySpec, grid: Grid) -> Option<QuerySums> {
     let parsed = Mapping::parse(mapping).unwrap();
     let [rows, batches] = [false, true].map(|by_batches| {
@@ -74,10 +74,10 @@ fn compare(path: &Path, mapping: &str, spec: &QuerySpec, grid: Grid) -> Option<Q
     rows.map(|(sums, ..)| sums)
 }
 
-/// Asks some questions of a file of these columns.
+/// Runs random queries on a file with these columns.
 fn ask(dice: &mut Dice, path: &Path, columns: &[String], times: usize) -> Vec<Option<QuerySums>> {
     let one = |_| {
-        // Steps of 1, of a private release, and so fine that sums overflow.
+        // Three grids: unit steps, that of a private release, and one so fine that sums overflow.
         let grid = Grid::finest(dice.of(&[1 << 62, 1 << 49, 1 << 49, 1]));
         let (mapping, columns) = questions::mapping(dice, columns, path);
         compare(path, &mapping, &questions::question(dice, &columns), grid)
@@ -85,7 +85,7 @@ fn ask(dice: &mut Dice, path: &Path, columns: &[String], times: usize) -> Vec<Op
     (0..times).map(one).collect()
 }
 
-/// Calls `case` with its own dice and folder for each seed.
+/// Calls `case` with a fresh generator and folder for each seed.
 fn cases<T>(seeds: u64, case: impl Fn(&mut Dice, &Path) -> Vec<T>) -> Vec<T> {
     let of = |seed| {
         let folder = tempfile::Builder::new().prefix(&format!("seed-{seed}-")).tempdir().unwrap();
@@ -94,7 +94,7 @@ fn cases<T>(seeds: u64, case: impl Fn(&mut Dice, &Path) -> Vec<T>) -> Vec<T> {
     (0..seeds).flat_map(of).collect()
 }
 
-/// That the cases were not empty ones.
+/// Asserts that the generated cases were not trivial.
 fn assert_varied(answers: &[Option<QuerySums>]) {
     let with =
         |is: fn(&QuerySums) -> bool| answers.iter().flatten().filter(|sums| is(sums)).count();
@@ -123,7 +123,7 @@ fn folders_whose_files_differ() {
             let within = folder.join(format!("c4={value}"));
             std::fs::create_dir(&within).unwrap();
             types[dice.below(4)] = files::types(dice, 1)[0];
-            // The last one lacks a column, and has too few rows for that to count.
+            // The last file lacks a column, but has too few rows to change the folder's schema.
             let (width, rows) =
                 if part == 3 { (3, 20) } else { (4, dice.of(&[0, 200, 200, 4200])) };
             files::parquet(dice, &within.join("t.parquet"), &types[..width], rows);
@@ -162,7 +162,7 @@ fn csv_files_with_lines_of_every_kind() {
     }));
 }
 
-/// Codes are forgotten and given anew, in the middle of a row group and of its dictionary.
+/// Dictionary codes are reset and reassigned in the middle of a row group and of its dictionary.
 #[test]
 fn more_values_than_are_remembered() {
     let answers = cases(1, |_, folder| {

@@ -1,4 +1,4 @@
-//! Drawn mappings and questions.
+//! Random mappings and queries.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -32,7 +32,7 @@ const FILTERS: [&str; 4] = ["# != 1", "not missing(#)", "# > 1 or missing(@) or 
 const WRITTEN: [&str; 5] =
     ["decimal = ','", "decimal = '.'", "date = 'D/M/YYYY'", "date = 'YYYYMMDD'", "truth = true"];
 
-/// A mapping of a file with these columns, and the columns that there are then.
+/// Returns a random mapping for a file with these columns, and the resulting column names.
 pub(super) fn mapping(dice: &mut Dice, own: &[String], path: &Path) -> (String, Vec<String>) {
     let (mut text, mut columns) = (String::new(), own.to_vec());
     let filled = |dice: &mut Dice, of: &[&str]| {
@@ -75,7 +75,7 @@ pub(super) fn mapping(dice: &mut Dice, own: &[String], path: &Path) -> (String, 
     (text, columns)
 }
 
-/// A question about some of these columns.
+/// Returns a random query over some of these columns.
 pub(super) fn question(dice: &mut Dice, sources: &[String]) -> QuerySpec {
     let mut spec = tests::question(Vec::new());
     let columns = if dice.one_in(15) { 0 } else { 1 + dice.below(4) };
@@ -158,7 +158,7 @@ fn tally(dice: &mut Dice, columns: &Columns) -> Tally {
     }
 }
 
-/// A question about every column of [`long`](super::files::long), and about `m`.
+/// A query about every column of [`long`](super::files::long), and about `m`.
 pub(super) fn of_long(person: Option<(&str, u32)>) -> QuerySpec {
     let both = moments(&["c0", "m"], &[[1, 0], [1, 1]]);
     let mut spec = tests::question(vec![Tally { moments: vec![both], ..rows() }]);

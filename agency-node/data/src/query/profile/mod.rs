@@ -1,4 +1,4 @@
-//! What the cells of one column have in common: numbers, days, or texts that are told apart as they are written.
+//! Infers whether a column holds numbers, dates or texts, and collects its range and distinct values.
 
 mod values;
 
@@ -11,92 +11,92 @@ use tributary_value::{money, number, spellings};
 use self::values::{Days, Numbers};
 use crate::source::{Cell, Number, Row, Table, Zone};
 
-/// Longest text that a question can list, bytes.
+/// Maximum length in bytes of a text that a query can list.
 const LONGEST: usize = 256;
 
-/// Cells with digits after which a column without a day is taken to have none.
+/// Number of failed date parses after which a column without any date is no longer probed.
 const ENOUGH: u64 = 10_000;
 
-/// How many distinct values are kept of a column; of one with more none are.
+/// Limits on the distinct values collected per column. A column that exceeds its limit gets no list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Most {
-    /// Of numbers, and of days.
+    /// The limit for numbers and for dates.
     pub numbers: usize,
-    /// Of texts.
+    /// The limit for texts.
     pub texts: usize,
 }
 
-/// What is known of one column.
+/// The inferred type of a column.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Kind {
-    /// Every cell that is there is a number.
+    /// Every non-missing cell is a number.
     Numbers {
-        /// The smallest.
+        /// The minimum value.
         min: f64,
-        /// The largest.
+        /// The maximum value.
         max: f64,
-        /// Each of them, ascending, unless there are too many.
+        /// The distinct values in ascending order, unless there are too many.
         values: Option<Vec<f64>>,
     },
     /// `true` and `false`.
     Truth,
-    /// Every cell that is there is a day or a moment.
+    /// Every non-missing cell is a date or timestamp.
     Days(Span),
     /// Anything else.
     Texts {
-        /// Each of them, ascending and in one spelling, unless there are too many or one is too long.
+        /// The distinct values in ascending order with spellings merged, unless there are too many or one is too long.
         values: Option<Vec<String>>,
-        /// The smallest and the largest number, if most of them are numbers.
+        /// The minimum and maximum, if most cells are numbers.
         numbers: Option<(f64, f64)>,
-        /// The same of days.
+        /// The range of dates, if at least half of the cells, or all those of one table, are dates.
         days: Option<Span>,
     },
-    /// No cell is there.
+    /// Every cell is missing.
     Nothing,
 }
 
-/// Days or moments of a column.
+/// The range of a column's dates or timestamps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Span {
-    /// The earliest.
+    /// The earliest date.
     pub first: Moment,
-    /// The latest.
+    /// The latest date.
     pub last: Moment,
     /// Whether any has a time other than midnight.
     pub times: bool,
-    /// Each of them, ascending, unless there are too many.
+    /// The distinct values in ascending order, unless there are too many.
     pub values: Option<Vec<Moment>>,
 }
 
-/// What was seen of one column.
+/// Accumulated statistics of one column.
 #[derive(Debug, Clone)]
 pub struct Profile {
     most: Most,
-    /// Cells that are there.
+    /// Number of non-missing cells.
     cells: u64,
     numbers: Numbers,
     days: Days,
-    /// Numbers that are days where others are: `20130210`.
+    /// Numbers such as `20130210`, which are read as dates if the column has other dates.
     dated: Days,
-    /// Cells with digits that are neither.
+    /// Number of cells that contain digits but are neither numbers nor dates.
     others: u64,
-    /// Whether some table holds nothing but days.
+    /// Whether the column holds only dates in some table.
     is_dated: bool,
     /// Whether a number is written as a code: `007`.
     is_coded: bool,
-    /// What amounts of money are in.
+    /// The currencies of monetary amounts.
     currencies: BTreeSet<String>,
     /// Whether a cell is empty.
     has_blanks: bool,
     /// Distinct texts of each table.
     texts: Option<Vec<HashSet<Box<[u8]>>>>,
-    /// Texts that programs write for what is missing: in a column of codes `NA` may be Namibia.
+    /// The conventional missing-value markers seen. They are kept because in a column of codes `NA` may be Namibia.
     gaps: HashSet<Box<[u8]>>,
 }
 
-/// How a table's cells are looked at.
+/// Per-table context for profiling cells.
 pub(super) struct Seeing {
-    /// Whether a text is one because its writer said so.
+    /// Whether the file format explicitly types its cells as text.
     is_typed: bool,
     zone: Zone,
     scratch: Vec<u8>,
@@ -109,7 +109,7 @@ impl Seeing {
 }
 
 impl Profile {
-    /// Of a column of which nothing was seen yet.
+    /// Creates an empty profile.
     pub fn new(most: Most) -> Self {
         Self {
             most,
@@ -127,7 +127,7 @@ impl Profile {
         }
     }
 
-    /// Looks at a cell.
+    /// Adds a cell to the profile.
     pub(super) fn see(&mut self, row: &Row, at: usize, seeing: &mut Seeing) {
         let Seeing { is_typed, zone, scratch } = seeing;
         let cell = row.cell(at);
@@ -146,7 +146,7 @@ impl Profile {
         self.cells += 1;
         match number {
             Some(number) => {
-                // Only where all of them may be: `20130210` among others is a number.
+                // Probe only while all numbers so far are valid dates: among other numbers, `20130210` is a number.
                 if text.len() == 8 && self.dated.count == self.numbers.count {
                     self.dated.add(zone.moment(text));
                 }
@@ -178,7 +178,7 @@ impl Profile {
         self.limit();
     }
 
-    /// Lets go of lists that have become too long.
+    /// Drops the lists of distinct values that exceed their limits.
     fn limit(&mut self) {
         let Most { numbers, texts } = self.most;
         self.numbers.values.take_if(|values| values.len() > numbers);
@@ -187,7 +187,7 @@ impl Profile {
         self.texts.take_if(|tables| tables.iter().any(|table| table.len() > texts));
     }
 
-    /// Adds what was seen of the same column in another table.
+    /// Merges the profile of the same column in another table.
     pub fn join(&mut self, other: Self) {
         self.is_dated = self.holds_days() || other.holds_days();
         self.has_blanks |= other.has_blanks;
@@ -204,12 +204,12 @@ impl Profile {
         self.limit();
     }
 
-    /// Whether some table holds nothing but days.
+    /// Returns whether the column holds only dates in some table.
     fn holds_days(&self) -> bool {
         self.is_dated || (self.days.count > 0 && self.days.count == self.cells)
     }
 
-    /// Texts for missing cells that are taken for values, though others leave such cells empty.
+    /// Returns a missing-value marker that is treated as a value although the column also has empty cells.
     pub fn gaps(&self) -> Option<&[u8]> {
         let is_value =
             matches!(self.kind(), Kind::Texts { values: Some(_), numbers: None, days: None });
@@ -222,17 +222,17 @@ impl Profile {
         (self.currencies.len() > 1).then(|| names().join(" and "))
     }
 
-    /// What the column holds.
+    /// Returns the column's inferred type.
     pub fn kind(&self) -> Kind {
         let Self { cells, numbers, .. } = self;
         let mut days = self.days.clone();
-        // Beside days numbers are days where all of them can be.
+        // In a column with dates, numbers count as dates if all of them are valid dates.
         if days.count > 0 && self.dated.count == numbers.count {
             days.join(self.dated.clone());
         }
         match *cells {
             0 => return Kind::Nothing,
-            // No sum of several currencies means anything.
+            // A sum over several currencies is meaningless.
             _ if self.currencies.len() > 1 => {
                 return Kind::Texts { values: self.values(), numbers: None, days: None };
             }
@@ -250,7 +250,7 @@ impl Profile {
             return Kind::Days(span);
         }
         let range = (2 * numbers.count > *cells).then_some((numbers.min, numbers.max));
-        // What one agency writes otherwise takes nothing from another's days.
+        // One agency's unrecognised format must not hide another agency's dates.
         let days = span.filter(|_| self.holds_days() || 2 * days.count >= *cells);
         let values = self.values();
         let is = |text: &String, word: &str| text.eq_ignore_ascii_case(word);
@@ -259,7 +259,7 @@ impl Profile {
                 Kind::Truth
             }
             values => {
-                // Among numbers and days `NA` is none of them; among codes it is one.
+                // `NA` is missing among numbers and dates, but a value among codes.
                 let are_codes = (range.is_none() || self.is_coded) && days.is_none();
                 let gaps = self.gaps.iter().filter(|_| are_codes);
                 let gaps: Vec<String> =
@@ -303,9 +303,10 @@ fn has_digits(text: &[u8]) -> bool {
     text.iter().any(u8::is_ascii_digit)
 }
 
-/// Whether a number is written as a code. Where a writer says that it is a text, every digit of it counts.
+/// Returns whether a number is written as a code. In a cell that is typed as text, any non-canonical notation makes it
+/// one.
 fn is_code(text: &[u8], number: f64, is_typed: bool) -> bool {
-    // Most cells of most tables.
+    // Fast path for the most common cells.
     if text.len() < 16 && text.first().is_some_and(|byte| matches!(byte, b'1'..=b'9')) && !is_typed
     {
         return false;

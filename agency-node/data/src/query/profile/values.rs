@@ -1,4 +1,4 @@
-//! The numbers and the days of one column, with their ends and as many distinct ones as are kept.
+//! Accumulators for the count, range and distinct values of a column's numbers and dates.
 
 use std::collections::HashSet;
 
@@ -11,7 +11,7 @@ pub(super) struct Numbers {
     pub(super) count: u64,
     pub(super) min: f64,
     pub(super) max: f64,
-    /// Distinct ones, by their bits.
+    /// The distinct values, as bit patterns.
     pub(super) values: Option<HashSet<u64>>,
 }
 
@@ -32,7 +32,7 @@ impl Numbers {
     pub(super) fn add(&mut self, number: f64) {
         self.count += 1;
         (self.min, self.max) = (self.min.min(number), self.max.max(number));
-        // The sum takes the sign off a zero.
+        // Adding 0 turns -0 into 0.
         self.values.iter_mut().for_each(|values| _ = values.insert((number + 0.0).to_bits()));
     }
 
@@ -57,7 +57,7 @@ impl Days {
 
     pub(super) fn add(&mut self, moment: Option<Moment>) {
         let Some(moment) = moment else { return };
-        // Midnight is how days are written by who has only moments.
+        // Programs without a date type write dates as midnight timestamps.
         let seconds = moment.seconds.filter(|seconds| *seconds > 0);
         let moment = Moment { seconds, ..moment };
         let (first, last) = self.ends.unwrap_or((moment, moment));

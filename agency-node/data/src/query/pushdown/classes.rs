@@ -1,6 +1,7 @@
-//! Which cells of each column a database may put together for a question, and which numbers it may sum.
+//! Determines the equivalence classes by which a database may group each column for a query, and the numbers that it
+//! may sum.
 //!
-//! Wherever that is in doubt cells are told apart by their texts, which is always right and makes more groups.
+//! The fallback is to group by exact text, which is always correct but gives more groups.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use super::reader::{Reader, Source, Typed};
 use super::request::{CellType, Classes, Factor, Periods};
 use crate::query::condition::place;
 
-/// The classes of each chosen column.
+/// Returns the equivalence classes of each selected column.
 pub(super) fn of(reader: &Reader<'_>, spec: &QuerySpec) -> Vec<(usize, Classes)> {
     let products = products(spec);
     let by_text = by_text(reader, spec, &products);
@@ -34,7 +35,7 @@ pub(super) fn of(reader: &Reader<'_>, spec: &QuerySpec) -> Vec<(usize, Classes)>
     reader.chosen.iter().map(|column| (*column, classes(*column))).collect()
 }
 
-/// For each column of the question that of the database, if its numbers differ within a group and are summed there.
+/// Returns, for each query column, the database column that is summed because its values vary within a group.
 pub(super) fn summed(reader: &Reader<'_>, classes: &[(usize, Classes)]) -> Vec<Option<usize>> {
     let differs = |column: &usize| {
         classes.iter().any(|(at, of)| at == column && matches!(of, Classes::Numbers { .. }))
@@ -43,7 +44,7 @@ pub(super) fn summed(reader: &Reader<'_>, classes: &[(usize, Classes)]) -> Vec<O
     reader.sources.iter().map(column).collect()
 }
 
-/// A column of the question that is one of the database.
+/// A query column that corresponds directly to a database column.
 struct Asked<'a> {
     name: &'a str,
     column: &'a Column,
@@ -51,7 +52,7 @@ struct Asked<'a> {
     is_summed: bool,
 }
 
-/// The question's columns whose values are in each product.
+/// Returns the query columns that are the factors of each product.
 fn products(spec: &QuerySpec) -> Vec<Vec<usize>> {
     let factors = |measure| match measure {
         Measure::Product(columns, powers) => {
@@ -63,7 +64,7 @@ fn products(spec: &QuerySpec) -> Vec<Vec<usize>> {
     spec.tables.iter().flat_map(Tally::measures).map(factors).collect()
 }
 
-/// Columns of the database of which the node has to see each text.
+/// Returns the database columns that must be grouped by exact text.
 fn by_text(reader: &Reader<'_>, spec: &QuerySpec, products: &[Vec<usize>]) -> BTreeSet<usize> {
     let mut by_text: BTreeSet<usize> = reader.filtered_by.iter().copied().collect();
     for (column, source) in spec.columns.values().zip(&reader.sources) {
@@ -71,7 +72,7 @@ fn by_text(reader: &Reader<'_>, spec: &QuerySpec, products: &[Vec<usize>]) -> BT
             by_text.extend(&source.inputs);
         }
     }
-    // A product is worked out at one place: by the node if it alone knows one of the factors.
+    // A product is computed in one place. If only the node can evaluate one factor, it needs all of them.
     let number = |at: &usize| {
         let typed = reader.sources.get(*at)?.typed.as_ref()?;
         matches!(typed.cell_type, CellType::Integer | CellType::Real).then_some(typed.column)
@@ -94,7 +95,7 @@ fn has_classes(column: &Column, typed: &Typed) -> bool {
         Column::Number { min, max } => {
             min.abs().max(max.abs()) <= Factor::LARGEST && max - min >= 2.0 / Factor::LARGEST
         }
-        // A code must neither be in a period nor stand for one.
+        // A missing-value code must neither fall within a period nor represent one.
         Column::Time { .. } => typed.codes.iter().all(|code| {
             let near = Classes::YEARS.start - 7 * DAY..Classes::YEARS.end + 7 * DAY;
             !near.contains(&(*code as i64))
@@ -125,14 +126,15 @@ fn moments(asked: &[Asked<'_>], spec: &QuerySpec, offsets: Vec<(i64, i64)>) -> C
         let cuts = cuts::of_column(asked.name, spec).into_iter();
         from.extend(cuts.map(|cut| cuts::first_second(part, cut)));
     }
-    // No clock is a week from UTC. Cuts further out divide nothing, and codes may be there.
+    // No time zone is a week from UTC. Cut points further out separate nothing, and could collide with missing-value
+    // codes.
     let first = Classes::YEARS.start - 7 * DAY;
     let within = from.range(first + 1..Classes::YEARS.end + 7 * DAY).copied();
     let periods = Periods::From(std::iter::once(first).chain(within).collect());
     Classes::Moments { offsets, periods }
 }
 
-/// The longest of day, hour, minute and second within which a part does not change, with its seconds.
+/// Returns the longest unit (day, hour, minute or second) within which `part` is constant, with its length in seconds.
 fn unit(part: TimePart) -> (i64, TimeUnit) {
     match part {
         _ if part.is_of_days() => (DAY, TimeUnit::Day),

@@ -1,6 +1,7 @@
-//! Where along a column's numbers, or along time, a question begins to see something else.
+//! Cut points: the numbers or times at which a query's treatment of a column changes.
 //!
-//! Cuts are searched for with the question's own functions and not worked out, so that they are right to the last bit.
+//! They are found by bisection with the query's own functions rather than calculated, so they are exact to the last
+//! bit.
 
 use std::ops::Range;
 
@@ -9,10 +10,11 @@ use tributary_value::calendar::{DAY, Moment};
 
 use crate::source::zone::first_where;
 
-/// The years 1 to 9999, in seconds since 1970: no other moment can be read.
+/// The years 1 to 9999 in Unix seconds. Timestamps outside them cannot be read.
 pub(super) const CALENDAR: Range<i64> = -62_135_596_800..253_402_300_800;
 
-/// Numbers of a column from one of these and below the next are alike to every condition, key and bound. In no order.
+/// Returns a column's cut points, unordered. Values from one cut point up to but excluding the next are equivalent for
+/// every condition, key and bound.
 pub(super) fn of_column(name: &str, spec: &QuerySpec) -> Vec<f64> {
     let mut cuts = vec![f64::MIN];
     if let Some((min, max)) = spec.columns.get(name).and_then(Column::bounds) {
@@ -34,12 +36,12 @@ pub(super) fn of_column(name: &str, spec: &QuerySpec) -> Vec<f64> {
     cuts
 }
 
-/// The cuts that make a number a class of its own.
+/// Returns the cut points that put a number into a class of its own.
 pub(super) fn around(number: f64) -> [f64; 2] {
     [number, number.next_up()]
 }
 
-/// The finite ones, ascending and each once.
+/// Returns the finite cut points, sorted and deduplicated.
 pub(super) fn ordered(mut cuts: Vec<f64>) -> Vec<f64> {
     cuts.retain(|cut| cut.is_finite());
     cuts.sort_by(f64::total_cmp);
@@ -47,12 +49,13 @@ pub(super) fn ordered(mut cuts: Vec<f64>) -> Vec<f64> {
     cuts
 }
 
-/// Whether the part of a later moment is never less.
+/// Returns whether `part` is non-decreasing over time.
 pub(super) fn grows(part: TimePart) -> bool {
     matches!(part, TimePart::Unit(_) | TimePart::Field(TimeField::Year))
 }
 
-/// The first second of the calendar whose part, which [`grows`], is this number or more; else the calendar's end.
+/// Returns the first second at which `part`, which must satisfy [`grows`], is at least `number`, or else the end of the
+/// calendar.
 pub(super) fn first_second(part: TimePart, number: f64) -> i64 {
     first_where(CALENDAR, |second| part.of(Moment::of_seconds(second)) as f64 >= number)
 }
@@ -76,9 +79,9 @@ fn of_filter(filter: &Filter, name: &str, cuts: &mut Vec<f64>) {
     }
 }
 
-/// The lowest finite number from which on something holds; else infinity.
+/// Returns the lowest finite number that satisfies a monotonic predicate, or else infinity.
 fn first_number(holds: impl Fn(f64) -> bool) -> f64 {
-    // Without their signs numbers are in the order of their bits.
+    // The magnitudes of floats are ordered like their bit patterns.
     let number = |rank: i64| f64::from_bits(rank.unsigned_abs()).copysign(rank as f64);
     let largest = f64::MAX.to_bits() as i64;
     number(first_where(-largest..largest + 1, |rank| holds(number(rank))))

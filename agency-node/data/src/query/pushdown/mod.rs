@@ -1,12 +1,13 @@
-//! Counting in a database: it puts rows together that a question cannot tell apart, and sums their numbers.
+//! Query pushdown: a database groups the rows that a query cannot distinguish, and sums their numbers.
 //!
-//! The database is never told what a cell means. For each group it gives cells that stand for all of its rows, and the node
-//! reads these as it reads any row: through the mapping, with its tolerant comparison of texts, against every condition.
-//! So a condition that the database gets, for its indexes, only has to let through every row that may count.
+//! The database never interprets a cell. It returns representative cells for each group, and the node reads them like
+//! any row: through the mapping, with tolerant text matching, and against every condition. A condition that is pushed
+//! down to use an index therefore only has to keep every row that may match.
 //!
-//! Where persons are protected their rows are drawn here, and travel with the columns that the question needs.
+//! If the privacy unit is a person, rows are sampled at the node, so the database sends individual rows with the
+//! required columns.
 //!
-//! Knows no SQL and no connection.
+//! This module is independent of SQL and of the database connection.
 
 mod classes;
 mod cuts;
@@ -26,22 +27,22 @@ use crate::error::DataError;
 use crate::mapping::{Mapped, Mapping};
 use crate::source::{Row, Table};
 
-/// Most products that a database sums. It works each out from the cells anew, so that more take longer than sending rows.
+/// Maximum number of products that a database sums. It computes each from scratch, so more would be slower than sending
+/// rows.
 const PRODUCTS: usize = 32;
 
-/// What a table adds to a question, and how that was found.
+/// A table's contribution to a query, with execution statistics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Counted {
     /// The sums.
     pub sums: QuerySums,
-    /// Whether the numbers of rows and cells beside the sums are those of the whole table: no row was skipped.
+    /// Whether the row and cell counts cover the whole table, because the database skipped no row.
     pub is_whole: bool,
-    /// Rows that came from a database for the question, groups or single ones; `None` if the table was
-    /// read as for any job.
+    /// Number of groups or rows that the database returned, or `None` if the table was scanned without pushdown.
     pub received: Option<u64>,
 }
 
-/// As [`count`] of the database's table behind a mapping. Sums of values are rounded to the grid once and not row by row.
+/// Like [`count`], for a mapped database table. Each sum is rounded to the grid once, rather than row by row.
 ///
 /// # Errors
 /// As [`count`], and those of the database.
@@ -83,7 +84,7 @@ pub fn count_in<R: RngCore + CryptoRng + ?Sized>(
     Ok(Counted { sums: totals.finish(rng), is_whole, received: Some(received) })
 }
 
-/// Rows whose columns were chosen beforehand, as the same mapping does for the same question.
+/// The rows of a running request. Its columns were already selected through the same mapping and query.
 struct Begun<'a> {
     database: &'a mut dyn Database,
     names: Vec<String>,

@@ -1,4 +1,4 @@
-//! Reads single rows of a database as a question understands them, and knows what its columns are made of.
+//! Interprets individual database rows for a query, and tracks the database columns behind each query column.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -13,13 +13,13 @@ use crate::mapping::{Mapped, Mapping};
 use crate::query::cells::{CellValue, Cells};
 use crate::source::{Names, Row, Table, Zone};
 
-/// The way from a database's cells to a question's.
+/// Converts database cells to query values through the mapping.
 pub(super) struct Reader<'a> {
-    /// Columns of the database, in the order in which a row has to have them.
+    /// The selected database columns, in the order in which rows must provide them.
     pub(super) chosen: Vec<usize>,
-    /// What each column of the question is made of.
+    /// The source of each query column.
     pub(super) sources: Vec<Source>,
-    /// Columns of the database by which the mapping drops rows.
+    /// The database columns that the mapping's row filter reads.
     pub(super) filtered_by: Vec<usize>,
     pub(super) zone: Zone,
     slot: Rc<RefCell<Held>>,
@@ -29,26 +29,26 @@ pub(super) struct Reader<'a> {
     seen: Vec<CellValue>,
 }
 
-/// What a column of the question is made of.
+/// The source of a query column.
 pub(super) struct Source {
     /// Columns of the database.
     pub(super) inputs: Vec<usize>,
-    /// Where it is one of them as it is, and of the type that the question asks for.
+    /// Set if the column is one unchanged database column of the type that the query expects.
     pub(super) typed: Option<Typed>,
 }
 
-/// A column whose numbers or moments are the same to the database and to the question.
+/// A column whose numbers or timestamps mean the same to the database and to the query.
 pub(super) struct Typed {
     pub(super) column: usize,
     pub(super) cell_type: CellType,
-    /// Numbers, or seconds since 1970, whose cells may be the mapping's codes for missing.
+    /// The numbers, or Unix seconds, that may be missing-value codes of the mapping.
     pub(super) codes: Vec<f64>,
 }
 
-/// A row that was read.
+/// An interpreted row.
 pub(super) struct Read<'a> {
     pub(super) cells: &'a [CellValue],
-    /// How many of them should be numbers or days and are none.
+    /// Number of cells that are invalid numbers or dates.
     pub(super) bad_numbers: u64,
 }
 
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
         Ok(Self { chosen, sources, filtered_by, zone, slot, table, cells, row, seen })
     }
 
-    /// Reads a row that begins with the chosen columns; `None` if the mapping drops it.
+    /// Reads a row that begins with the selected columns; `None` if the mapping drops it.
     pub(super) fn read(&mut self, row: &Row) -> Result<Option<Read<'_>>, DataError> {
         {
             let mut held = self.slot.borrow_mut();
@@ -120,7 +120,7 @@ impl Typed {
     }
 }
 
-/// A table of the one row that was put there last.
+/// A table that yields only the most recently stored row.
 struct Slot {
     names: Vec<String>,
     held: Rc<RefCell<Held>>,

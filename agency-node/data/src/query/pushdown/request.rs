@@ -1,119 +1,122 @@
-//! What a database is asked for a question, in terms that are no language's: columns by their places, and numbers. No text
-//! of a question is in it.
+//! A dialect-independent pushdown request. It consists of column indices and numbers, and contains no text from the
+//! query.
 
 use tributary_job::query::TimeUnit;
 
 use crate::error::DataError;
 use crate::source::Row;
 
-/// Steps between 0 and 1 in which a database sums: those of the finest grid.
+/// The fixed-point scale of database sums: the number of steps between 0 and 1 on the finest grid.
 pub const FINE: i64 = 1 << 48;
 
-/// A database with one table open, which does not change meanwhile.
+/// A database with one open table, which does not change while it is read.
 pub trait Database {
     /// Names and types of the table's columns.
     fn columns(&self) -> Vec<(String, CellType)>;
 
-    /// Whether it may skip rows that do not match, so that its time depends on how many do.
+    /// Returns whether the database may skip non-matching rows, which makes its running time depend on how many match.
     fn selects(&self) -> bool;
 
-    /// Every text that a column holds, if they are few, short and found without reading the table.
+    /// Returns a column's distinct texts, if they are few, short and available without a table scan.
     ///
     /// # Errors
-    /// If the database is gone.
+    /// If the connection is lost.
     fn values(&mut self, column: usize) -> Result<Option<Vec<String>>, DataError>;
 
-    /// Begins the one request.
+    /// Starts the request. Only one request is made per database.
     ///
     /// # Errors
-    /// If the database is gone.
+    /// If the connection is lost.
     fn begin(&mut self, selection: &Selection, wanted: &Wanted) -> Result<(), DataError>;
 
-    /// The next row of the result; `false` after the last one.
+    /// Reads the next row of the result. Returns `false` after the last one.
     ///
     /// # Errors
-    /// If the database is gone, or [has given up](Database::has_given_up).
+    /// If the connection is lost, or [the request was aborted](Database::has_given_up).
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError>;
 
-    /// Whether the last error is the request's alone, so that the table may still be read row by row.
+    /// Returns whether the last error affected only the request, so that the table can still be read row by row.
     fn has_given_up(&self) -> bool;
 }
 
-/// What a database knows about the cells of a column.
+/// The type of a database column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CellType {
     /// Whole numbers.
     Integer,
     /// Other numbers, perhaps not finite.
     Real,
-    /// Days, or moments by no clock in particular.
+    /// Dates, or timestamps without a time zone.
     Moment,
-    /// Moments by UTC.
+    /// Timestamps in UTC.
     Instant,
-    /// Only their texts say what they are.
+    /// Any other type, which is interpreted from its text.
     Other,
 }
 
-/// Rows that have to be in the result. Others may be.
+/// A predicate for the rows that must be in the result. The result may also contain others.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Selection {
-    /// Each of these selects them; without any, every row.
+    /// A conjunction. An empty one selects every row.
     All(Vec<Selection>),
-    /// One of these does; without any, no row.
+    /// A disjunction. An empty one selects no row.
     Any(Vec<Selection>),
-    /// The column has no value.
+    /// The column is NULL.
     Null(usize),
-    /// It has one of these, which [`Database::values`] gave.
+    /// The column has one of these values, which come from [`Database::values`].
     Among(usize, Vec<String>),
-    /// Its text is read as a number from one to the other. An infinite end is open, and the upper one takes NaN.
+    /// The column's text parses to a number in this inclusive range. An infinite end is unbounded, and an unbounded
+    /// upper end includes NaN.
     Numbers(usize, f64, f64),
-    /// It is a moment from one and before the other, in seconds since 1970.
+    /// The column is a timestamp in this half-open range, in Unix seconds.
     Moments(usize, Option<i64>, Option<i64>),
 }
 
-/// What the result is.
+/// The shape of the requested result.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Wanted {
     /// These cells of each row, in the table's order.
     Rows(Vec<usize>),
-    /// A row for each combination of classes: a cell that stands for each class, the number of rows, the sum of each product.
+    /// One row per combination of classes, with a representative cell for each class, the row count, and the sum of
+    /// each product.
     Groups {
-        /// Columns, and how their cells are put together.
+        /// The columns to group by, with their equivalence classes.
         columns: Vec<(usize, Classes)>,
-        /// Each row adds the product times [`FINE`], rounded to the nearest whole number and at a tie downwards. A row with
-        /// a factor that is no finite number adds anything.
+        /// Each row adds the product times [`FINE`], rounded to the nearest integer with ties downwards. The
+        /// contribution of a row with a non-finite factor is unspecified.
         products: Vec<Vec<Factor>>,
     },
 }
 
-/// Which cells of a column are alike.
+/// The equivalence classes by which a column is grouped.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Classes {
-    /// Those with the same text.
+    /// Cells with the same text form a class.
     Texts,
-    /// Numbers from one cut and below the next; the cut stands for them. What is not finite stands for itself.
+    /// Numbers from one cut point up to but excluding the next form a class, represented by the lower cut point.
+    /// Non-finite values represent themselves.
     Numbers {
         /// Ascending from the lowest finite number.
         cuts: Vec<f64>,
-        /// Numbers whose cells are told apart by their texts.
+        /// Numbers whose cells are grouped by exact text instead.
         apart: Vec<f64>,
     },
-    /// Moments within [`Classes::YEARS`] that the clock on the wall puts into one period; its beginning by that clock stands
-    /// for them. Others stand for themselves.
+    /// Timestamps within [`Classes::YEARS`] that fall into one period of local time form a class, represented by the
+    /// period's local start. Other timestamps represent themselves.
     Moments {
-        /// From which second on the clock is how many seconds ahead; empty if it never is.
+        /// The time zone's transitions, as (first second, UTC offset in seconds). Empty if the offset is always zero.
         offsets: Vec<(i64, i64)>,
         /// The periods.
         periods: Periods,
     },
 }
 
-/// How time is divided.
+/// A division of time into periods.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Periods {
     /// Periods begin at these seconds, which ascend from before [`Classes::YEARS`].
     From(Vec<i64>),
-    /// Each day, hour, minute or second is one.
+    /// Each day, hour, minute or second is a period.
     Every(TimeUnit),
 }
 
@@ -122,9 +125,9 @@ pub enum Periods {
 pub struct Factor {
     /// The column.
     pub column: usize,
-    /// Middle of its bounds.
+    /// The midpoint of the column's bounds.
     pub middle: f64,
-    /// Half of their distance.
+    /// Half the distance between the bounds.
     pub half: f64,
     /// 1 or 2.
     pub power: u8,
@@ -141,6 +144,7 @@ impl Selection {
 }
 
 impl Factor {
-    /// What the bounds of a request stay within, and `half` above the inverse of: no step of the arithmetic overflows then.
+    /// Maximum magnitude of a request's bounds. `half` must be at least its inverse, so that no intermediate result
+    /// overflows.
     pub const LARGEST: f64 = 1e100;
 }

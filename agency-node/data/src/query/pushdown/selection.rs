@@ -1,6 +1,6 @@
-//! A question's conditions as ranges and lists of a database's own values, which its indexes can serve.
+//! Translates a query's conditions to ranges and lists of the database's own values, which its indexes can serve.
 //!
-//! Every row that may count is selected. What cannot be said so selects all rows.
+//! Every row that may match is selected. A condition that cannot be translated selects all rows.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ use crate::query::cells::CellValue;
 use crate::query::condition::{Condition, place};
 use crate::source::Row;
 
-/// Most bytes of all lists of values together.
+/// Maximum total size of all value lists in bytes.
 const LISTS: usize = 1 << 20;
 
-/// Rows that may count in one of the question's tables. The reader does not filter.
+/// Returns a selection of all rows that may count in any of the query's tables. `reader` must have no row filter.
 pub(super) fn of(
     database: &mut dyn Database,
     reader: Reader<'_>,
@@ -40,17 +40,17 @@ struct Selector<'a, 'b> {
     database: &'a mut dyn Database,
     reader: Reader<'b>,
     spec: &'a QuerySpec,
-    /// By the question's columns; `None` where the database does not list them.
+    /// Cached distinct values by query column; `None` if the database does not list them.
     known: BTreeMap<usize, Option<Values>>,
-    /// Bytes that lists may still have.
+    /// The remaining byte allowance for value lists.
     room: usize,
 }
 
-/// All that a column of the database holds, NULL included, and what the question makes of each.
+/// The distinct values of a database column, including NULL, each with its interpretation by the query.
 type Values = Vec<(Option<String>, CellValue)>;
 
 impl Selector<'_, '_> {
-    /// Rows of which a condition may say yes, or no.
+    /// Selects the rows for which `filter` may evaluate to `expected`.
     fn rows(&mut self, filter: &Filter, yes: bool) -> Result<Selection, DataError> {
         let name = match filter {
             Filter::Not(part) => return self.rows(part, !yes),
@@ -84,7 +84,7 @@ impl Selector<'_, '_> {
         }
     }
 
-    /// The same for a condition on the question's column `at`, which is made of one of the database alone.
+    /// Selects by value list, for a condition on the query column `at` that derives from a single database column.
     fn listed(
         &mut self,
         filter: &Filter,
@@ -132,11 +132,11 @@ impl Selector<'_, '_> {
     }
 }
 
-/// A column whose order in the database is that of the question's numbers.
+/// A column that the database and the query order identically.
 struct Ranges<'a> {
     asked: &'a Column,
     typed: &'a Typed,
-    /// Most seconds between a moment in the database and on the wall.
+    /// Maximum difference in seconds between a stored timestamp and its local time.
     margin: i64,
 }
 

@@ -1,4 +1,4 @@
-//! From groups of rows to a question's sums.
+//! Combines the groups that a database returns into a query's sums.
 //!
 //! Each row's value is rounded by itself to a multiple of 1 / [`FINE`], by the database or here, and these are summed
 //! exactly. A database has no secret randomness to round rows to the release's grid with, so each sum is rounded once:
@@ -7,7 +7,8 @@
 //! **A row changes the result by no more than if it were rounded by itself.** For every u and whatever the others add,
 //! `floor(others + value + u) - floor(others + u)` is one of the two whole numbers around the value, as [`Grid::round`]
 //! gives: within `[-steps, steps]`, 0 where the row adds nothing, and `steps` where it is counted. So the argument for
-//! the exact encoding holds as it stands, given all u. The mean is the sum, and the variance is that of one row's rounding.
+//! the exact encoding holds as it stands, given all u. The mean is the sum, and the variance is that of one row's
+//! rounding.
 
 use rand_core::RngCore;
 use tributary_job::query::{Column, Grid, Layout, Measure, QuerySpec};
@@ -24,39 +25,40 @@ use crate::source::Row;
 
 /// The sums so far.
 pub(super) struct Totals<'a> {
-    /// What the database has to sum.
+    /// The products that the database must sum.
     pub(super) products: Vec<Vec<Factor>>,
     spec: &'a QuerySpec,
     grid: Grid,
     layout: Layout,
-    /// Says where a row belongs, and sums nothing.
+    /// Used only to locate a row's result cells; nothing is added to it.
     places: Sums<'a>,
-    /// What a row adds to each table.
+    /// The terms that a row adds to each table.
     tables: Vec<Vec<Term>>,
-    /// In steps of 1 / [`FINE`].
+    /// The exact sums, in units of 1 / [`FINE`].
     fine: Vec<i128>,
     rows: u64,
     bad_numbers: u64,
-    /// For each column its numbers so far, and those beyond its bounds.
+    /// For each column, the count of numbers so far and the count of those out of bounds.
     numbers: Vec<(u64, u64)>,
 }
 
-/// What a row adds to one sum; columns are the question's.
+/// A row's contribution to one sum. Column indices refer to the query.
 enum Term {
-    /// 1 if any of these columns is missing, or if none is.
+    /// 1 if whether any of these columns is missing equals `missing`, and otherwise 0.
     Count { columns: Vec<usize>, missing: bool },
-    /// A product if all factors are numbers, and which of the database's sums has it unless all rows of a group add the same.
+    /// The product of the factors if all are numbers, with the index of the database sum that holds it. There is no
+    /// index if the product is constant within a group.
     Product(Vec<Factor>, Option<usize>),
 }
 
 impl<'a> Totals<'a> {
-    /// Zeros. `summed` has for each column of the question that of the database, if it is summed there.
+    /// Creates zeroed totals. `summed` maps each query column to its database column if the database sums it.
     pub(super) fn new(
         spec: &'a QuerySpec,
         grid: Grid,
         summed: Vec<Option<usize>>,
     ) -> Result<Self, DataError> {
-        let nothing = || DataError::Malformed("the question has nothing to sum".to_owned());
+        let nothing = || DataError::Malformed("the query has nothing to sum".to_owned());
         let (layout, places) = spec.layout().zip(Sums::of(spec, grid)).ok_or_else(nothing)?;
         let mut products = Vec::new();
         let mut term = |measure| Term::of(measure, spec, &summed, &mut products);
@@ -66,15 +68,15 @@ impl<'a> Totals<'a> {
         Ok(Self { products, spec, grid, layout, places, tables, fine, rows, bad_numbers, numbers })
     }
 
-    /// Adds a group, whose number of rows stands at `at` with the database's sums behind it. One that does not count adds
-    /// zeros, and takes as long.
+    /// Adds a group. Its row count is in cell `at`, followed by the database's sums. A non-matching group adds zeros
+    /// and takes the same time.
     pub(super) fn add(&mut self, read: &Read<'_>, group: &Row, at: usize) -> Result<(), DataError> {
         let whole = |at: usize| std::str::from_utf8(group.whole_text(at)).ok()?.parse().ok();
         let numbers: Option<Vec<i128>> = (at..=at + self.products.len()).map(whole).collect();
         let numbers = numbers.as_deref().and_then(<[i128]>::split_first);
         let numbers = numbers.and_then(|(rows, sums)| Some((u64::try_from(*rows).ok()?, sums)));
         let (rows, sums) = numbers
-            .ok_or_else(|| DataError::Database("the database's sums are no numbers".into()))?;
+            .ok_or_else(|| DataError::Database("the database's sums are not numbers".into()))?;
         let Self { layout, places, tables, fine, .. } = self;
         places.show(read.cells, |matching| {
             let table = layout.tables.get(matching.table).zip(tables.get(matching.table));
@@ -98,7 +100,7 @@ impl<'a> Totals<'a> {
         Ok(())
     }
 
-    /// The sums on the grid.
+    /// Rounds the sums to the grid.
     pub(super) fn finish<R: RngCore + ?Sized>(self, rng: &mut R) -> QuerySums {
         let share = |(name, (all, beyond)): (&String, &(u64, u64))| {
             let share = *beyond as f64 / (*all).max(1) as f64;
@@ -112,7 +114,7 @@ impl<'a> Totals<'a> {
 }
 
 impl Term {
-    /// Adds its product to those of the database, if it is summed there.
+    /// Builds the term for a measure, and registers its product in `products` if the database sums it.
     fn of(
         measure: Measure<'_>,
         spec: &QuerySpec,
@@ -148,7 +150,7 @@ impl Term {
         Self::Product(factors, sum)
     }
 
-    /// What so many rows add together for which these cells stand.
+    /// Returns the total contribution of a group of `rows` rows that `cells` represents.
     fn sum(&self, cells: &[CellValue], rows: u64, sums: &[i128]) -> i128 {
         let most = i128::from(rows) * i128::from(FINE);
         let (factors, sum) = match self {
@@ -173,9 +175,9 @@ impl Term {
     }
 }
 
-/// A sum in steps of a grid, with random bits.
+/// Rounds a fixed-point sum stochastically to grid steps.
 fn rounded(fine: i128, grid: Grid, random: u64) -> i64 {
-    // A power of two, so that the rest is uniform.
+    // The step is a power of two, so the remainder is uniform.
     let step = i128::from((FINE / grid.steps().max(1)).max(1));
     let steps = fine.saturating_add(i128::from(random) % step).div_euclid(step);
     steps.clamp(i64::MIN.into(), i64::MAX.into()) as i64
@@ -204,7 +206,7 @@ mod tests {
 
     #[test]
     fn the_mean_of_the_rounded_sum_is_the_sum() {
-        // A step is eight of the finest.
+        // One step of this grid is eight steps of the finest grid.
         let grid = Grid::finest(1 << 17);
         for fine in -20..20 {
             assert_eq!((0..8).map(|random| rounded(fine, grid, random)).sum::<i64>(), fine as i64);

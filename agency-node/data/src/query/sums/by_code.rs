@@ -1,4 +1,5 @@
-//! What conditions, keys and factors make of a cell, kept by its code. They are asked as they are for a row.
+//! Caches the results of conditions, keys and factors per dictionary code. They are computed by the same functions as
+//! for single rows.
 
 use tributary_job::query::Truth;
 
@@ -9,19 +10,19 @@ use crate::source::Batch;
 /// The columns of a batch.
 pub(in crate::query) struct Columns<'a> {
     pub(in crate::query) batch: &'a Batch,
-    /// What the cells of each are, by code.
+    /// The interpreted cells of each column, by code.
     pub(in crate::query) values: &'a [Vec<CellValue>],
 }
 
-/// Something that follows from the cell of one column.
+/// A function of one column, cached by dictionary code.
 pub(super) struct ByCode<T> {
     column: usize,
     results: Vec<T>,
-    /// Of each row of the batch.
+    /// The result for each row of the current batch.
     pub(super) rows: Vec<T>,
 }
 
-/// A condition, of which each largest part that reads one column is kept by code.
+/// A condition over batches. Each maximal subexpression that reads a single column is cached by code.
 pub(super) enum Test {
     All(Vec<Test>),
     Any(Vec<Test>),
@@ -34,8 +35,8 @@ impl<T: Copy> ByCode<T> {
         Self { column, results: Vec::new(), rows: Vec::new() }
     }
 
-    /// Asks `of` about each fresh cell, as that of a row whose other cells are missing, and returns the result of each row.
-    /// Once for every batch.
+    /// Evaluates each new dictionary entry, in a row whose other cells are missing, and returns the result for each
+    /// row. Must be called once for every batch.
     #[inline(never)]
     pub(super) fn update(&mut self, columns: &Columns<'_>, of: impl Fn(&[CellValue]) -> T) -> &[T] {
         let Columns { batch, values } = columns;
@@ -53,7 +54,7 @@ impl<T: Copy> ByCode<T> {
             ));
             self.rows.extend(column.each(&self.results, none));
         }
-        // A column that the question does not list is missing.
+        // A column that the query does not list is missing.
         self.rows.resize(batch.rows, none);
         &self.rows
     }
@@ -76,7 +77,7 @@ impl Test {
         }
     }
 
-    /// What it says of each row. Looks at every part for every row, whatever the others say.
+    /// Evaluates the condition for each row, without short-circuiting.
     pub(super) fn holds(&mut self, columns: &Columns<'_>) -> Vec<Truth> {
         match self {
             Self::All(parts) => joined(parts, columns, Truth::Yes, Ord::min),
@@ -89,7 +90,7 @@ impl Test {
     }
 }
 
-/// What some parts say together; `none` if there are none.
+/// Combines the results of `parts` with `join`, starting from `default`.
 fn joined(
     parts: &mut [Test],
     columns: &Columns<'_>,
@@ -104,7 +105,7 @@ fn joined(
     truths
 }
 
-/// Adds the column of each part.
+/// Collects the columns that a condition reads.
 fn columns_of(condition: &Condition, columns: &mut Vec<usize>) {
     match condition {
         Condition::All(parts) | Condition::Any(parts) => {

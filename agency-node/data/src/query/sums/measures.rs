@@ -1,4 +1,4 @@
-//! What each row of a batch adds to a sum, in steps of the grid.
+//! Computes the contribution of each row of a batch to a sum, in grid steps.
 
 use std::collections::BTreeMap;
 
@@ -11,26 +11,26 @@ use super::{Add, Factor};
 use crate::query::cells::CellValue;
 use crate::query::condition::seen;
 
-/// The measures of all tables of a question.
+/// The measures of all tables of a query.
 #[derive(Default)]
 pub(super) struct Measures {
-    /// By column.
+    /// Missing-value flags, by column.
     missing: BTreeMap<usize, ByCode<bool>>,
-    /// By column and power.
+    /// Factor values, by column and power.
     factors: BTreeMap<(usize, u8), (Factor, ByCode<f64>)>,
-    /// Roundings of one row.
+    /// Number of stochastic roundings per row.
     roundings: usize,
-    /// Four bytes for each rounding, row after row, and how many of each row's are used up.
+    /// Four random bytes per rounding, row major. `used` counts the roundings consumed in each row.
     random: Vec<u8>,
     used: usize,
-    /// Of each row, for one measure.
+    /// Per-row scratch buffers for the current measure.
     any_missing: Vec<bool>,
     products: Vec<f64>,
     drawn: Vec<u32>,
 }
 
 impl Measures {
-    /// Makes room for what a measure reads.
+    /// Registers the columns and factors that a measure reads.
     pub(super) fn list(&mut self, add: &Add) {
         match add {
             Add::Count { columns, .. } => {
@@ -46,14 +46,14 @@ impl Measures {
         }
     }
 
-    /// Draws the randomness of a batch, in the order in which its rows would.
+    /// Draws the randomness for a batch, in the same order as row-by-row execution.
     pub(super) fn draw(&mut self, rows: usize, rng: &mut dyn CryptoRng) {
         self.random.resize(rows * self.roundings * size_of::<u32>(), 0);
         rng.fill_bytes(&mut self.random);
         self.used = 0;
     }
 
-    /// Works out what the fresh cells of a batch add.
+    /// Evaluates the batch's new dictionary entries.
     pub(super) fn update(&mut self, columns: &Columns<'_>) {
         for (column, missing) in &mut self.missing {
             missing.update(columns, |row| seen(row, *column) == CellValue::Missing);
@@ -63,8 +63,8 @@ impl Measures {
         }
     }
 
-    /// Writes [`Add::value`] of each row times the weight where it `holds`, and else 0. Is called for all measures in their
-    /// order.
+    /// Writes each row's [`Add::value`] times the weight where `holds` is true, and 0 elsewhere. Must be called for all
+    /// measures in order.
     #[inline(never)]
     pub(super) fn steps(
         &mut self,
@@ -77,9 +77,9 @@ impl Measures {
         let rows = holds.len();
         steps.resize(rows, 0);
         let each = steps.iter_mut().zip(holds);
-        // All ones or none, so that nothing jumps by a row.
+        // A mask of all ones or all zeros avoids a data-dependent branch.
         let mask = |counts: bool| -i64::from(counts);
-        // Compiled for each set of instructions: newer ones round, and take many rows at a time.
+        // Compiled for each instruction set, because newer ones have rounding instructions and wider vectors.
         Arch::new().dispatch(
             #[inline(always)]
             || match add {
@@ -123,10 +123,10 @@ impl Measures {
     }
 }
 
-/// [`Grid::round`], without the cast that processors do for one number at a time.
+/// [`Grid::round`] without the float-to-integer cast, which does not vectorise.
 #[inline(always)]
 fn rounded(value: f64, steps: f64, random: u32) -> i64 {
-    /// Added to it, a whole number of up to 51 bits stands in the lowest bits.
+    /// Adding this constant moves an integer of up to 51 bits into the low bits of the mantissa.
     const SHIFT: f64 = (3_u64 << 51) as f64;
     let uniform = f64::from(random) / 4_294_967_296.0;
     let exact = if value.is_nan() { 0.0 } else { value.clamp(-1.0, 1.0) * steps };

@@ -1,4 +1,4 @@
-//! From the cells of a row to the sums: which cells it falls into, and what it adds there.
+//! Accumulates a query's sums: finds the result cells into which a row falls, and the values that it adds to them.
 
 mod by_code;
 mod measures;
@@ -14,26 +14,26 @@ pub(super) use self::vectors::{Placed, Vectors};
 use super::cells::CellValue;
 use super::condition::{Condition, UNLISTED, place, seen};
 
-/// The sums of a question and how a row changes them.
+/// The accumulator of a query's sums.
 pub(super) struct Sums<'a> {
     rows: Rows<'a>,
     grid: Grid,
     sums: Vec<i64>,
 }
 
-/// Which rows a question is about, and where they belong.
+/// Filters rows and assigns them to result cells.
 struct Rows<'a> {
     filter: Condition,
     groups: Vec<Division<'a>>,
     tables: Vec<Table<'a>>,
 }
 
-/// A row in front of one table of sums.
+/// The result of matching a row against one table of sums.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Matching {
-    /// The table.
+    /// The index of the table.
     pub(super) table: usize,
-    /// The row's cell in it.
+    /// The row's result cell in that table.
     pub(super) cell: usize,
     /// Whether a person counts once in a cell.
     pub(super) once: bool,
@@ -41,7 +41,7 @@ pub(super) struct Matching {
     pub(super) holds: bool,
 }
 
-/// A column that divides rows into cells.
+/// A grouping key, which assigns rows to result cells.
 struct Division<'a> {
     column: usize,
     key: &'a Key,
@@ -53,19 +53,19 @@ struct Table<'a> {
     filter: Condition,
     bands: Option<Division<'a>>,
     persons: bool,
-    /// What one of them adds.
+    /// The weight of each counted row or person.
     weight: i64,
     place: TableLayout,
-    /// Sums of one group.
+    /// Number of sums per group.
     width: usize,
     adds: Vec<Add>,
 }
 
-/// What a row adds to one sum.
+/// A row's contribution to one sum.
 enum Add {
-    /// 1 if any of these columns is missing, or if none is.
+    /// 1 if whether any of these columns is missing equals `missing`, and otherwise 0.
     Count { columns: Vec<usize>, missing: bool },
-    /// The product of these if all of them are there.
+    /// The product of these factors, or 0 if any is missing.
     Product(Vec<Factor>),
 }
 
@@ -79,7 +79,7 @@ struct Factor {
 }
 
 impl<'a> Sums<'a> {
-    /// Zeros; `None` if there is nothing to sum.
+    /// Creates zeroed sums, or returns `None` if the query has nothing to sum.
     pub(super) fn of(spec: &'a QuerySpec, grid: Grid) -> Option<Self> {
         let layout = spec.layout()?;
         let tables = spec.tables.iter().zip(&layout.tables);
@@ -98,13 +98,12 @@ impl<'a> Sums<'a> {
         }
     }
 
-    /// Shows a row to each table, and adds it nowhere.
+    /// Calls `visit` with the row's match result for each table, without changing the sums.
     pub(super) fn show(&self, row: &[CellValue], see: impl FnMut(Matching)) {
         self.rows.matching(row).map(|(_, matching)| matching).for_each(see);
     }
 
-    /// Adds a row to a cell of one table if it `counts`. Its other columns than [those](Self::summed) of the table do not
-    /// matter.
+    /// Adds a row to a cell of one table if `counts` is true. Only the table's [summed columns](Self::summed) are read.
     pub(super) fn put(
         &mut self,
         (table, cell): (usize, usize),
@@ -132,7 +131,7 @@ impl<'a> Sums<'a> {
 }
 
 impl<'a> Rows<'a> {
-    /// A row in front of each table.
+    /// Matches a row against each table.
     fn matching(&self, row: &[CellValue]) -> impl Iterator<Item = (&Table<'a>, Matching)> {
         let asked = self.filter.holds(row);
         let group = self.groups.iter().fold(0, |group, key| group * key.cells + key.cell(row));
@@ -219,7 +218,7 @@ impl Add {
         }
     }
 
-    /// In steps of the grid. As much randomness is drawn whatever the row holds.
+    /// Returns the row's contribution in grid steps. The amount of randomness consumed is independent of the row.
     fn value(&self, row: &[CellValue], grid: Grid, rng: &mut dyn CryptoRng) -> i64 {
         match self {
             Self::Count { columns, missing } => {
@@ -244,13 +243,13 @@ impl Factor {
         Self { column: place(name, spec), middle, half, power }
     }
 
-    /// No number if the column is missing, even to the power of 0.
+    /// Returns the factor's value, or NaN if the cell is missing, even for a power of 0.
     #[inline]
     fn value(&self, row: &[CellValue]) -> f64 {
         match seen(row, self.column) {
             CellValue::Number(number) => {
                 let scaled = ((number - self.middle) / self.half).clamp(-1.0, 1.0);
-                // `powi` is a call for each cell.
+                // `powi` would cost a function call per cell.
                 (0..self.power).fold(1.0, |product, _| product * scaled)
             }
             _ => f64::NAN,

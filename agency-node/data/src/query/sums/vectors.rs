@@ -1,7 +1,7 @@
 //! Adds the rows of a batch to the sums, a few measures at a time.
 //!
-//! Each sum gets the same numbers in the same order as from rows one by one, and each rounding the same randomness. As
-//! there, a row that does not count adds zeros in its place.
+//! Each sum receives the same values in the same order as in row-by-row execution, and each rounding uses the same
+//! randomness. A non-matching row likewise adds zeros.
 
 use rand_core::CryptoRng;
 use tributary_job::query::Truth;
@@ -11,10 +11,11 @@ use super::measures::Measures;
 use super::{Division, Matching, Rows, Sums, Table};
 use crate::query::condition::UNLISTED;
 
-/// Measures that are added in one pass over the rows: a row waits for the one before it in its cell once for all of them.
+/// Number of measures added in one pass, so that the dependency between consecutive rows of a cell stalls once for all
+/// of them.
 const TOGETHER: usize = 4;
 
-/// What is kept by code for the [`Sums`] of one question, and buffers.
+/// The per-code caches and buffers for adding batches to the [`Sums`] of one query.
 pub(in crate::query) struct Vectors {
     places: Places,
     measures: Measures,
@@ -23,7 +24,7 @@ pub(in crate::query) struct Vectors {
     seen: i64,
 }
 
-/// [`Rows`], by code.
+/// The batch counterpart of [`Rows`], cached by code.
 struct Places {
     filter: Test,
     groups: Vec<ByCode<u32>>,
@@ -31,17 +32,17 @@ struct Places {
     tables: Vec<(Test, ByCode<u32>)>,
 }
 
-/// The rows of a batch in front of one table.
+/// The results of matching a batch against one table.
 pub(in crate::query) struct Placed {
     table: usize,
     once: bool,
-    /// Of each row: its cell, or the first sum of that. No place among the sums needs 32 bits.
+    /// For each row, the index of its result cell or of that cell's first sum. Every index fits in 32 bits.
     cells: Vec<u32>,
     holds: Vec<bool>,
 }
 
 impl Vectors {
-    /// Before the first batch.
+    /// Creates empty caches for these sums.
     pub(in crate::query) fn of(sums: &Sums<'_>) -> Self {
         let Rows { filter, groups, tables } = &sums.rows;
         let of_table = |table: &Table<'_>| {
@@ -58,7 +59,7 @@ impl Vectors {
         Self { places, measures, steps: Default::default(), seen: 0 }
     }
 
-    /// Adds a batch to the sums that this was made for.
+    /// Adds a batch. The sums must be those for which this accumulator was created.
     pub(in crate::query) fn add(
         &mut self,
         columns: &Columns<'_>,
@@ -72,7 +73,7 @@ impl Vectors {
         let placed = places.of(rows, columns, |table| (table.width, table.place.measures));
         for (table, Placed { cells: first, holds, .. }) in rows.tables.iter().zip(placed) {
             let is_divided = !rows.groups.is_empty() || table.bands.is_some();
-            // No row adds more than a count does.
+            // No row adds more to any sum than it adds to a count.
             let may_overflow = seen.checked_mul(grid.steps() * table.weight).is_none();
             for (at, adds) in (table.place.at..).step_by(TOGETHER).zip(table.adds.chunks(TOGETHER))
             {
@@ -102,14 +103,15 @@ impl Vectors {
         }
     }
 
-    /// Shows a batch to each table, and adds it nowhere.
+    /// Matches a batch against each table, without changing the sums.
     pub(in crate::query) fn show(&mut self, columns: &Columns<'_>, sums: &Sums<'_>) -> Vec<Placed> {
         self.places.of(&sums.rows, columns, |table| (table.place.bands, 1))
     }
 }
 
 impl Places {
-    /// `apart` says how far the numbers of a table's groups are from each other, and those of its bands.
+    /// Computes each row's cell index and match flag for each table. `strides` returns a table's index stride for
+    /// groups and for bands.
     #[inline(never)]
     fn of(
         &mut self,
@@ -140,7 +142,7 @@ impl Places {
 }
 
 impl Placed {
-    /// One of the rows.
+    /// Returns the match result of one row.
     #[inline]
     pub(in crate::query) fn row(&self, at: usize) -> Matching {
         let cell = self.cells.get(at).map_or(0, |cell| *cell as usize);
@@ -149,10 +151,11 @@ impl Placed {
     }
 }
 
-/// Adds each row's steps to sums that stand side by side, from its `first` on, and cannot overflow.
+/// Adds each row's steps to `N` consecutive sums, starting at its index in `first`. The caller ensures that they cannot
+/// overflow.
 #[inline(never)]
 fn add_up<const N: usize>(sums: &mut [i64], first: &[u32], steps: [&[i64]; N]) {
-    // Said once, it is not asked for each row.
+    // Checking the lengths once removes the per-row bounds checks.
     if steps.iter().any(|steps| steps.len() != first.len()) {
         return;
     }
@@ -165,7 +168,7 @@ fn add_up<const N: usize>(sums: &mut [i64], first: &[u32], steps: [&[i64]; N]) {
     }
 }
 
-/// Makes each row's number `outer` times as large, and adds `inner` times its cell by a key.
+/// Multiplies each row's index by `outer`, and adds `inner` times its cell under `key`.
 fn divide(
     numbers: &mut [u32],
     (outer, inner): (usize, usize),

@@ -18,7 +18,8 @@ use crate::source::{ColumnType, CsvForm, Format, Quoting, column_key};
 pub struct Registration {
     /// TOML to append to the owner's mapping; empty if there is nothing to store.
     pub stored: String,
-    /// What the survey found, less what the mapping declares. Remaining `unclear` columns do not prevent registration.
+    /// The survey's findings, except for settings that the mapping declares. Remaining `ambiguous` columns do not
+    /// prevent registration.
     pub findings: Findings,
 }
 
@@ -30,13 +31,14 @@ pub enum RegistrationError {
     Data(#[from] DataError),
     /// The table does not show its format clearly enough.
     #[error(
-        "its format has to be declared, or a single row or person could decide how all others are read:\n{problems}\
-         Check these lines, add them to the mapping, and give that with --mapping FILE:\n\n{lines}"
+        "its format has to be declared, or a single row or person could decide how all others are read:\n\
+         {problems}Check these lines, add them to the mapping, and pass it with --mapping FILE:\n\n\
+         {lines}"
     )]
     NeedsSettings {
         /// One line for each problem.
         problems: String,
-        /// TOML that settles all of them.
+        /// TOML that resolves all the problems.
         lines: String,
     },
 }
@@ -165,8 +167,8 @@ impl Records {
         }
     }
 
-    /// Whether cells may be written in several ways. Texts and images have no such cells, and those of databases are never
-    /// reinterpreted without a declaration.
+    /// Returns whether column formats are inferred for this source. Texts and images have none, and database cells are
+    /// never reinterpreted without a declaration.
     pub(super) fn has_written_formats(&self) -> bool {
         !self.is_elsewhere() && !matches!(self.reading().format, Format::Texts | Format::Images)
     }

@@ -9,10 +9,10 @@ use super::seen::Seen;
 use crate::source::column_format::ColumnFormat;
 use crate::source::{ColumnType, CsvForm, Structure, TextRule, column_key};
 
-/// What a table and its columns turned out to be.
+/// The detected formats of a table and its columns.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Rows, if every one could be read.
+    /// The number of rows, if all were readable.
     pub rows: Option<u64>,
     /// Columns whose cells agree on a format that is not the default.
     pub written: BTreeMap<String, ColumnFormat>,
@@ -26,36 +26,36 @@ pub struct Findings {
     pub outliers: Vec<(String, String)>,
     /// The decimal mark of columns whose own numbers show it.
     pub decimals: BTreeMap<String, char>,
-    /// Columns with moments that are told by some clock only: they say how far theirs is from UTC, or are UTC's.
+    /// Columns of timestamps in UTC or with a UTC offset, whose local time depends on the dataset's time zone.
     pub instants: Vec<String>,
-    /// What a CSV file looks like.
+    /// The dialect of a CSV file.
     pub form: Option<CsvForm>,
-    /// What else the reader has detected about the file's structure.
+    /// Other detected properties of the file's structure.
     pub structure: Structure,
-    /// What columns are, where another way to write them would change how their cells are read.
+    /// The types of the columns in which a change of notation would alter how cells are read.
     pub types: BTreeMap<String, ColumnType>,
     /// Columns whose entry in `types` comes from the file's schema.
     pub typed: BTreeSet<String>,
     /// Whether rows have more keys than a survey tracks, and an untracked one has a cell that a format would affect.
     pub has_untracked_columns: bool,
-    /// Columns of whole numbers with more digits than decimals can hold.
+    /// Columns of integers too large for floating point to represent exactly.
     pub long_numbers: Vec<String>,
-    /// Rows whose texts cannot be told from other rows, and the line of the first.
+    /// The count and first line of rows whose multi-line cells cannot be distinguished from other rows.
     pub lost_texts: Option<(u64, u64)>,
     /// Rows with text that is not UTF-8, and the line of the first.
     pub foreign: Option<(u64, u64)>,
-    /// Whether that text looks like one of MS-DOS.
+    /// Whether the non-UTF-8 text seems to use an MS-DOS code page.
     pub of_dos: bool,
-    /// Files of a folder that cannot be used, with what is wrong.
+    /// The unusable files of a folder, each with its problem.
     pub files: Vec<(String, &'static str)>,
 }
 
-/// A column whose format the cells do not settle.
+/// A column whose format cannot be inferred from its cells.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ambiguity {
     /// The column, as the file names it.
     pub column: String,
-    /// What has to be declared.
+    /// The setting that must be declared.
     pub setting: Setting,
     /// Whether `problem` ends by telling the reader to declare `setting`. It does not where cells contradict each other.
     pub asks_for_setting: bool,
@@ -65,7 +65,7 @@ pub struct Ambiguity {
     pub line: String,
 }
 
-/// What an operator has to declare about a column.
+/// A column setting that the operator must declare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Setting {
     /// The decimal mark.
@@ -86,20 +86,20 @@ fn toml_key(name: &str) -> String {
 }
 
 impl Ambiguity {
-    /// How a problem asks for the decimal mark. Commands without a mapping replace it with their option.
+    /// The advice to declare the decimal mark. Commands without a mapping replace it with their option.
     pub const SET_DECIMAL: &'static str = "set decimal = \".\" or \",\"";
 
-    /// How a problem asks for the order of day and month, likewise.
+    /// The advice to declare the order of day and month, which is replaced in the same way.
     pub const SET_DATE_ORDER: &'static str = "set date = \"M/D/YYYY\" or \"D/M/YYYY\"";
 
-    /// The section of a mapping that settles it.
+    /// Returns the mapping section that resolves the ambiguity.
     pub fn section(&self) -> String {
         format!("[written.{}]\n{}\n", toml_key(&self.column), self.line)
     }
 }
 
 impl Findings {
-    /// Infers the formats of columns. `semicolons` says whether these separate the file's cells.
+    /// Infers the formats of the columns. `semicolons` is true if the file's delimiter is a semicolon.
     pub(super) fn from_columns(columns: &[Seen], names: &[String], semicolons: bool) -> Self {
         let file = FileEvidence::new(columns.iter().map(|seen| &seen.counts), semicolons);
         // Names that differ only in spelling share one stored format, so their columns must agree on it.
@@ -155,7 +155,7 @@ impl Findings {
         }
     }
 
-    /// As part of a mapping; empty if nothing was found.
+    /// Returns the findings as mapping sections, or an empty text if there are none.
     pub fn to_toml(&self) -> String {
         self.structure_toml() + &self.types_toml() + &self.written_toml()
     }

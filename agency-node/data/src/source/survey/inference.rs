@@ -12,7 +12,7 @@ use crate::source::restored::DATE_ORDERS;
 /// Evidence must outnumber contrary cells by this factor, and cover one in this many ambiguous cells.
 const RATIO: u64 = 20;
 
-/// Fewest cells that may decide how other cells are read.
+/// Minimum number of cells that may determine how other cells are read.
 const MIN_EVIDENCE: u64 = 2;
 
 /// The setting that an ambiguous column needs.
@@ -32,10 +32,10 @@ pub(super) enum Open {
     Type,
 }
 
-/// How a column is read.
+/// The inferred format of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Inferred {
-    /// Every cell as it stands.
+    /// Every cell is read unchanged.
     Text,
     /// Numbers, with the decimal mark if one has to be stored.
     Numbers(Option<char>),
@@ -45,7 +45,7 @@ pub(super) enum Inferred {
     Truth,
 }
 
-/// What the other columns of a file say about its decimal mark.
+/// Evidence about the decimal mark from all columns of a file.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct FileEvidence {
     /// Whether semicolons separate the cells, as is usual with decimal commas.
@@ -96,12 +96,13 @@ fn is_rare(cells: u64, among: u64) -> bool {
     cells.saturating_mul(RATIO) <= among
 }
 
-/// Whether so many unambiguous cells may decide how the ambiguous ones are read.
+/// Returns whether `evidence` unambiguous cells suffice to determine how the ambiguous ones are read.
 pub(super) fn is_enough(evidence: u64, ambiguous: u64) -> bool {
     evidence >= MIN_EVIDENCE && evidence.saturating_mul(RATIO) >= ambiguous
 }
 
-/// Whether a column consists of `cells` such cells, apart from words such as `unknown` and a few others such as `>2000`.
+/// Returns whether `cells` cells of one type make up the column, apart from words such as `unknown` and a few outliers
+/// such as `>2000`.
 pub(super) fn consists_of(cells: u64, counts: &Counts) -> bool {
     let words = counts[Class::Word] + counts[Class::True] + counts[Class::False];
     let total = counts.total();
@@ -287,8 +288,9 @@ impl Inferred {
         Some(format)
     }
 
-    /// What a registration stores. A mark or an order that only a few cells show is left out if no cell needs it: the column's
-    /// type is enough to read those cells, and they should not decide how ambiguous cells are read that arrive later.
+    /// Returns the format that registration stores. A mark or an order that only a few cells show is left out if no
+    /// cell needs it: the column's type is enough to read those cells, and they should not decide how ambiguous cells
+    /// are read that arrive later.
     pub(super) fn stored(self, counts: &Counts) -> Self {
         match self {
             Self::Numbers(Some(','))

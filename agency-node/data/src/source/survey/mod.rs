@@ -23,13 +23,13 @@ use super::row::{Cell, Defect, Row};
 use super::{Notes, Table};
 use crate::error::DataError;
 
-/// Most keys that are tracked where every row may have its own: some programs write values as keys.
+/// Maximum number of keys that are tracked in a format without fixed columns. Some programs write values as keys.
 pub(crate) const MAX_KEYS: usize = 10_000;
 
-/// Chooses all columns that can be asked for: not those whose name stands there twice, or whose type is not a cell.
+/// Selects all usable columns, skipping those with a duplicate name or an unsupported type.
 ///
 /// # Errors
-/// If there are columns and none can be read: what is wrong with the last.
+/// The last column's error, if there are columns and none is usable.
 pub fn select_all(table: &mut dyn Table, names: Vec<String>) -> Result<Vec<String>, DataError> {
     if table.select(&names).is_ok() {
         return Ok(names);
@@ -47,11 +47,10 @@ pub fn select_all(table: &mut dyn Table, names: Vec<String>) -> Result<Vec<Strin
     }
 }
 
-/// Reads a table to its end. `missing` are texts that mean that a cell is missing.
+/// Surveys the whole table. `missing` are the missing-value codes.
 ///
 /// # Errors
-/// If it cannot be read on, or a row is broken. One of JSON lines is no error here: reading such a table strictly
-/// names it.
+/// If reading fails or a row is defective. An invalid JSON line is not an error here; strict reading reports it.
 pub fn survey(table: &mut dyn Table, missing: &[String]) -> Result<Findings, DataError> {
     match table.names() {
         Some(names) => survey_columns(table, names, missing),
@@ -59,7 +58,7 @@ pub fn survey(table: &mut dyn Table, missing: &[String]) -> Result<Findings, Dat
     }
 }
 
-/// As [`survey`], of these columns alone, whatever others say.
+/// Like [`survey`], but only for these columns and without evidence from any others.
 ///
 /// # Errors
 /// As [`survey`].
@@ -76,12 +75,12 @@ pub fn survey_columns(
     Ok(survey.finish(table.notes()))
 }
 
-/// What was seen so far of columns, for somebody who reads their rows anyway.
+/// An incremental survey, for callers that are reading the rows anyway.
 #[derive(Debug)]
 pub struct ColumnSurvey {
     names: Vec<String>,
     columns: Vec<Seen>,
-    /// Whether a column has such a whole number.
+    /// For each column, whether it has an integer too large for an f64 to represent exactly.
     long_numbers: Vec<bool>,
     rows: u64,
     foreign: Option<(u64, u64)>,
@@ -89,17 +88,17 @@ pub struct ColumnSurvey {
 }
 
 impl ColumnSurvey {
-    /// Of a table of which these columns are selected.
+    /// Starts a survey of a table in which these columns are selected.
     pub fn new(names: Vec<String>) -> Self {
         let (columns, long_numbers) =
             (vec![Seen::default(); names.len()], vec![false; names.len()]);
         Self { names, columns, long_numbers, rows: 0, foreign: None, of_dos: false }
     }
 
-    /// Looks at the next row.
+    /// Adds a row.
     ///
     /// # Errors
-    /// If it is broken.
+    /// If the row is defective.
     pub fn add(&mut self, row: &Row, missing: &[String]) -> Result<(), DataError> {
         let Self { columns, long_numbers, rows, foreign, of_dos, .. } = self;
         if let Some(defect) = row.defect() {
@@ -125,7 +124,8 @@ impl ColumnSurvey {
         Ok(())
     }
 
-    /// Whether the decimal mark of one of the columns that `is_meant` selects depends on columns outside of this survey.
+    /// Whether the decimal mark of one of the columns that `is_selected` selects depends on columns outside of this
+    /// survey.
     pub fn needs_other_columns(&self, is_meant: impl Fn(&str) -> bool) -> bool {
         let mut meant = self.columns.iter().zip(&self.names).filter(|(_, name)| is_meant(name));
         meant.any(|(Seen { counts, .. }, _)| {
@@ -133,7 +133,7 @@ impl ColumnSurvey {
         })
     }
 
-    /// What follows from all rows, and from what the table has noted.
+    /// Derives the findings from all rows and the table's notes.
     pub fn finish(self, notes: Notes) -> Findings {
         let Self { names, columns, long_numbers, rows, foreign, of_dos } = self;
         let long = names.iter().zip(long_numbers).filter(|(_, is_long)| *is_long);
@@ -142,7 +142,7 @@ impl ColumnSurvey {
         let semicolons = form.is_some_and(|form| form.delimiter == Some(b';'));
         let mut findings = Findings::from_columns(&columns, &names, semicolons);
         findings.instants.extend(instants);
-        // The schema says more than the cells.
+        // Types from the schema override inferred ones.
         findings.typed = types.keys().cloned().collect();
         findings.types.extend(types);
         structure.columns.iter_mut().for_each(|all| all.retain(|name| names.contains(name)));
@@ -151,7 +151,7 @@ impl ColumnSurvey {
     }
 }
 
-/// As [`survey`], where the rows name the columns.
+/// Like [`survey`], for a format without fixed columns.
 fn survey_texts(table: &mut dyn Table, missing: &[String]) -> Result<Findings, DataError> {
     let (mut keys, mut rows) = (KeySurvey::default(), Some(0));
     while let Some(whole) = table.next_texts(&mut |name, text| keys.add(name, text, missing))? {
@@ -166,7 +166,7 @@ fn survey_texts(table: &mut dyn Table, missing: &[String]) -> Result<Findings, D
     })
 }
 
-/// The columns of a table whose rows name them.
+/// The survey of a table without fixed columns.
 #[derive(Default)]
 struct KeySurvey {
     names: Vec<String>,
@@ -207,12 +207,12 @@ impl KeySurvey {
     }
 }
 
-/// The files of a folder of texts or images that cannot be used, with what is wrong.
+/// Returns the unusable files of a folder of texts or images, each with its problem.
 ///
 /// # Errors
-/// If the folder cannot be read on, or none of its files can be used.
+/// If reading the folder fails, or none of its files is usable.
 pub fn bad_files(table: &mut dyn Table) -> Result<Vec<(String, &'static str)>, DataError> {
-    // The first column of what the files hold stands behind `file` and `label`.
+    // The first content column follows `file` and `label`.
     let content = table.names().and_then(|names| names.into_iter().nth(2));
     table.select(&["file".to_owned(), content.unwrap_or_default()])?;
     let (mut row, mut bad, mut scratch) = (Row::default(), Vec::new(), Vec::new());

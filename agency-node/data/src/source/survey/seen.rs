@@ -1,4 +1,4 @@
-//! What a survey records about one column, and the findings that follow from it.
+//! The statistics that a survey collects for one column, and the findings derived from them.
 
 use tributary_value::calendar::Pattern;
 use tributary_value::matching::is_missing;
@@ -12,7 +12,7 @@ use crate::source::{ColumnType, Zone};
 /// Cells of a column that are examined for remarks only. No format depends on these examinations, so they may stop early.
 const MAX_EXAMINED: u64 = 1000;
 
-/// What was seen of one column.
+/// The survey statistics of one column.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Seen {
     pub(super) counts: Counts,
@@ -23,7 +23,7 @@ pub(super) struct Seen {
     /// Whether the first or the second number of such a date was above 12.
     day_first: bool,
     month_first: bool,
-    /// Whether a moment has an offset from UTC.
+    /// Whether any timestamp has a UTC offset.
     pub(super) instants: bool,
 }
 
@@ -32,7 +32,7 @@ impl Seen {
     pub(super) fn add(&mut self, text: &[u8], missing: &[String]) {
         let class = Class::from_text(text);
         let is_plain = matches!(class, Class::Small | Class::Unmarked | Class::Point);
-        // Dashes, and what spreadsheets write for an error (#NV, #DIV/0!), stand where no value is.
+        // Dashes and spreadsheet errors (#NV, #DIV/0!) are placeholders for missing values.
         let is_gap = || text.starts_with(b"#") || text.iter().all(u8::is_ascii_punctuation);
         let is_code = || missing.iter().any(|code| code.as_bytes() == text);
         if (!is_plain && (is_gap() || is_missing(text))) || is_code() {
@@ -117,7 +117,7 @@ impl Seen {
         })
     }
 
-    /// Describes an open setting for the operator. The likelier value comes first.
+    /// Describes an unresolved setting for the operator. The likelier value comes first.
     pub(super) fn ambiguity(&self, column: &str, open: Open, suggests_comma: bool) -> Ambiguity {
         let counts = &self.counts;
         let (points, commas) = (counts.points(), counts.commas());
@@ -195,15 +195,16 @@ impl Seen {
             setting: Setting::FirstYear,
             asks_for_setting: true,
             problem: format!(
-                "years of two digits may be in any century: set date = {patterns} and the first of the hundred years that \
-                 they may mean, as in first_year = 1930"
+                "two-digit years may be in any century: set date = {patterns} and the start of their 100-year range, \
+                 as in first_year = 1930"
             ),
             line: format!("date = {first:?}\nfirst_year = 1930"),
         })
     }
 }
 
-/// How a date is written whose year has two digits, with the day first, and its first two numbers if the month is one.
+/// Recognises a date with a two-digit year. Returns its day-first pattern, and its first two numbers if the month is
+/// numeric.
 fn short_date(text: &[u8]) -> Option<(String, Option<(u32, u32)>)> {
     let text = std::str::from_utf8(text)
         .ok()

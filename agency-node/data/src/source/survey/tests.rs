@@ -89,7 +89,7 @@ fn other_columns_settle_a_decimal_mark_only_with_enough_evidence() {
         ("x;y", "2.947;1.5\n", None, false),
         ("x,y", "2.947,1\n", None, false),
         ("x;y", "2.947;1\n", None, true),
-        // Doses that people typed say nothing about weights from a scale.
+        // The decimal mark of hand-typed doses is no evidence for that of machine-recorded weights.
         ("x,y,z", "62.611,\"5,25\",39.1\n", None, false),
         ("x;y;z", "62.611;5,25;39.1\n", None, false),
         ("x,y", "62.611,\"5,25\"\n", None, true),

@@ -1,5 +1,5 @@
-//! Grants: every kind of release pays, static plans at a fixed price, adaptive ones at one order;
-//! what is no noise is deducted from delta; exhaustion says what would fit.
+//! Tests of grants. Every kind of release is charged: at a fixed price in static plans, and at one Renyi order in
+//! adaptive plans. Other terms are deducted from delta, and exhaustion errors suggest settings that fit.
 
 use tributary_dp::{JobPrivacy, NoiseScope, Release, ReleaseParameters};
 
@@ -72,10 +72,11 @@ fn a_static_plan_pays_its_price_and_less_than_its_statement_says() {
     assert_eq!((line.releases, line.each), (50, one));
     let stated = grant.stated.unwrap();
     assert_eq!(stated.epsilon, privacy.epsilon().unwrap().epsilon);
-    // By its loss distribution it costs less than at the best Renyi order, which is the statement's.
+    // Privacy loss distribution accounting gives a lower cost than the best Renyi order, which the privacy statement
+    // uses.
     let committed = book.status("d").unwrap().committed;
     assert!(committed < stated.epsilon && committed > 0.85 * stated.epsilon, "{committed}");
-    // Dearer than granted is refused, cheaper pays in full.
+    // A release that costs more than granted is refused. A cheaper one is charged the full price.
     let dear = book.charge("d", charge("a", 0), Some(&gaussian(1.0)), AT, &identity);
     assert_eq!(dear.unwrap_err(), BookError::NotReserved("a".into()));
     book.charge("d", charge("a", 0), Some(&gaussian(1e4)), AT, &identity).unwrap();
@@ -113,8 +114,8 @@ fn a_job_that_ends_early_gets_its_releases_back() {
     assert_eq!(Book::replay(&entries).unwrap().status("d"), book.status("d"));
 }
 
-/// Very many small jobs, which cost most by their loss distributions, go on by Renyi divergence. What fitted into one
-/// count only ends the other one.
+/// Many small jobs, which cost more under Gaussian accounting, continue under Renyi accounting. A job that fits under
+/// only one method exhausts the other.
 #[test]
 fn an_account_goes_on_while_either_count_has_room() {
     let identity = identity();
@@ -150,7 +151,7 @@ fn an_adaptive_plan_pays_release_by_release_at_the_one_order() {
     let order = book.account("d").unwrap().limit.order;
     let stated = book.account("d").unwrap().open["a"].grant.as_ref().unwrap().stated.unwrap();
     assert_eq!(stated.order, order, "no order is chosen afterwards");
-    // One dear and many cheap ones, as results suggest: until the sum is used up.
+    // One expensive release and many cheap ones, chosen adaptively until the grant is exhausted.
     let mut release = |z: f64, round| {
         let entry = book.charge("d", charge("a", round), Some(&gaussian(z)), AT, &identity)?;
         entries.push(entry);
@@ -171,7 +172,7 @@ fn terms_besides_the_noise_accumulate_over_jobs_and_never_pass_delta() {
     let identity = identity();
     let (mut book, _) = book(&identity, 4.0);
     let limit = book.account("d").unwrap().limit;
-    // A beta and a distance that nobody would overlook: each job takes a tenth of the kept part.
+    // Beta and the distance are deliberately large: each job uses a tenth of the delta that is set aside.
     let kept = limit.delta * limit.kept;
     let factor = 1.0 + limit.epsilon.exp();
     for (name, delta) in [
@@ -198,7 +199,7 @@ fn terms_besides_the_noise_accumulate_over_jobs_and_never_pass_delta() {
         assert!(account.status().share < 0.5, "it is delta that is used up");
         let terms = account.delta_terms();
         assert!(factor * terms.distance + terms.additive <= kept);
-        // What a job did not use is free again, its part of delta too.
+        // A job's unused reservation is freed, including its share of delta.
         let unused = book.close(&format!("{name}-none"), AT, &identity).unwrap();
         assert!(unused.is_none());
     }
@@ -213,9 +214,9 @@ fn an_unused_reservation_gives_its_part_of_delta_back() {
     assert!(book.status("d").unwrap().delta_share > before.delta_share);
     book.close("a", AT, &identity).unwrap();
     assert_eq!(book.status("d").unwrap().delta_share, before.delta_share);
-    // The terms of a job are those of its guarantee, free of its own factor 1 + e^epsilon.
+    // A job's delta terms are those of its guarantee, without its own factor 1 + e^epsilon.
     let terms = JobCost::of(&privacy(2.0, 50), ProtectedUnit::Record, 0).unwrap().delta;
-    // In the complete graph masking does not fail by chance.
+    // With a complete graph, masking has no failure probability.
     let least = DeltaCost::JOB.distance;
     assert!(terms.additive == 0.0 && terms.distance >= least && terms.distance < 1.01 * least);
 }
@@ -233,7 +234,7 @@ fn exhaustion_says_how_many_rounds_or_how_much_noise_would_fit() {
     let noise = advice.noise_multiplier.unwrap();
     assert!(text.contains(&format!("with {rounds} training rounds")), "{text}");
     assert!(text.contains(&format!("noise_multiplier of {noise}")), "{text}");
-    // What is said to fit does, and some more does not.
+    // The cost that is reported to fit does fit, and a slightly larger one does not.
     let fits = |cost: &JobCost| {
         super::book(&identity, 2.0).0.reserve("d", "a", cost, AT, &identity).is_ok()
     };
@@ -271,7 +272,8 @@ fn an_open_job_ends_at_a_limit_that_was_lowered() {
     assert!(book.status("d").unwrap().spent <= 4.0 + 1e-6);
 }
 
-/// Several jobs had reserved more than a lower limit holds: they would take from each other, so they wait.
+/// If several jobs have reserved more than a lowered limit allows, they wait, because they would compete for the
+/// remainder.
 #[test]
 fn open_jobs_go_on_at_a_lower_limit_one_at_a_time() {
     let identity = identity();
@@ -289,7 +291,7 @@ fn open_jobs_go_on_at_a_lower_limit_one_at_a_time() {
     assert_eq!(Book::replay(&entries).unwrap().status("d"), book.status("d"));
 }
 
-/// Noise for a target epsilon is made for budgets that are no larger, also where held-out records pay for evaluations.
+/// Noise calibrated to a target epsilon fits a budget of that epsilon, even with evaluations on held-out records.
 #[test]
 fn a_new_budget_of_a_job_s_own_epsilon_holds_it() {
     for text in [

@@ -1,10 +1,10 @@
-//! Two accounts become one: nothing that was spent is lost and nothing is gained, whichever way they count.
+//! Tests that merging two accounts neither loses spending nor creates budget, under either accounting method.
 
 use tributary_dp::account::Count;
 
 use super::*;
 
-/// Dataset `d` on these terms and `e` on those.
+/// Creates a ledger with the datasets `d` and `e` under the given terms.
 fn two(identity: &Identity, d: BudgetLimit, e: BudgetLimit) -> (Book, Vec<Entry>) {
     let mut book = Book::replay(&[]).unwrap();
     let entries = [("d", d), ("e", e)]
@@ -17,7 +17,7 @@ fn limit(epsilon: f64) -> BudgetLimit {
     BudgetLimit::new(epsilon, 1e-6).unwrap()
 }
 
-/// A job of one release that is over, and might have had two.
+/// Runs and closes a job that uses one of its two reserved releases.
 fn spend(book: &mut Book, (dataset, job): (&str, &str), z: f64, identity: &Identity) -> Vec<Entry> {
     let reserved = book.reserve(dataset, job, &cost(z, 2), AT, identity).unwrap();
     let paid = book.charge(dataset, charge(job, 0), Some(&gaussian(z)), AT, identity).unwrap();
@@ -28,7 +28,7 @@ fn spend(book: &mut Book, (dataset, job): (&str, &str), z: f64, identity: &Ident
 #[test]
 fn what_both_have_spent_is_added_up_on_the_tighter_terms() {
     let identity = identity();
-    // Of either kind, alone and mixed.
+    // Both accounting methods, alone and mixed.
     for (first, second, counts_both) in [
         (limit(4.0), limit(3.0), true),
         (renyi_limit(4.0), renyi_limit(3.0), false),
@@ -48,7 +48,7 @@ fn what_both_have_spent_is_added_up_on_the_tighter_terms() {
         assert!(sum.gaussian >= d.charged().gaussian + e.charged().gaussian);
         assert!(joint.delta_terms().distance >= distance + e.delta_terms().distance);
         assert_eq!((joint.limit.epsilon, joint.limit.order), (3.0, d.limit.order));
-        // By Gaussian differential privacy as long as everything has a price in it.
+        // Gaussian differential privacy is used as long as every charge has a Gaussian cost.
         let fits = joint.limit.terms().room(&sum, &Default::default());
         assert_eq!(fits == Some(Count::Gaussian), counts_both, "{fits:?}");
         let status = book.status("d").unwrap();
@@ -58,11 +58,11 @@ fn what_both_have_spent_is_added_up_on_the_tighter_terms() {
         }
         let year = book.year("e", "three", None, None).unwrap();
         assert!((year.committed - status.spent).abs() < 1e-9, "{year:?} {status:?}");
-        // Everything that paid from the one pays from the other, and no job is taken up twice.
+        // All datasets now use the merged account, and closed jobs stay closed.
         assert_eq!(["d", "e", "f"].map(|name| book.account_of(name)), [Some("d"); 3]);
         assert!(book.is_closed("one") && book.is_closed("two") && book.datasets().len() == 1);
         assert_eq!(Book::replay(&entries).unwrap().status("f"), Some(status));
-        // Later jobs pay there, and get back what they did not use.
+        // Later jobs are charged to the merged account, and their unused reservations are freed.
         entries.extend(book.reserve("e", "three", &cost(20.0, 5), AT, &identity).unwrap());
         let reserved = book.status("d").unwrap();
         assert!(reserved.committed > reserved.spent && reserved.spent == status.spent);
@@ -76,7 +76,7 @@ fn what_both_have_spent_is_added_up_on_the_tighter_terms() {
     }
 }
 
-/// An account that has spent nothing leaves the other one its way to count.
+/// Merging with an unused account preserves the other account's accounting method.
 #[test]
 fn who_has_spent_nothing_changes_no_price() {
     let identity = identity();
@@ -105,7 +105,7 @@ fn who_has_spent_nothing_changes_no_price() {
 #[test]
 fn nothing_is_left_where_the_sum_or_its_terms_leave_nothing() {
     let identity = identity();
-    // At the one order of so large a limit the smaller one says nothing.
+    // The smaller limit cannot be expressed at the Renyi order of the larger one.
     let (mut book, _) = two(&identity, renyi_limit(8.0), renyi_limit(2.0));
     spend(&mut book, ("d", "one"), 20.0, &identity);
     book.join("e", "d", AT, &identity).unwrap();
@@ -147,16 +147,16 @@ fn accounts_stay_apart_during_a_job_and_where_they_hide_different_things() {
     book.close("job", AT, &identity).unwrap();
     let unknown = book.join("e", "none", AT, &identity).unwrap_err();
     assert_eq!(unknown, BookError::UnknownDataset("none".into()));
-    // An entry that somebody made up gives nothing away.
+    // A forged entry cannot create budget.
     spend(&mut book, ("d", "paid"), 20.0, &identity);
     let four = limit(4.0);
     for limit in [
         limit(5.0),
         BudgetLimit { delta: 1e-5, ..four },
         BudgetLimit { rdp: 2.0 * four.rdp, ..four },
-        // As if the second count had all of delta.
+        // As if the second accounting method could use all of delta.
         renyi_limit(4.0),
-        // The account's amounts say nothing in the rates of another one.
+        // The account's spending is meaningless under another account's conversion rates.
         BudgetLimit { gaussian: limit(3.0).gaussian, ..four },
     ] {
         let (dataset, with) = ("e".to_owned(), "d".to_owned());
@@ -171,7 +171,7 @@ fn accounts_stay_apart_during_a_job_and_where_they_hide_different_things() {
     assert_eq!(why, NotJoined::Units(ProtectedUnit::Person, ProtectedUnit::Record));
 }
 
-/// A copy of the directory joined two budgets and went on: what it spent then counts in both of them here, once.
+/// If a copy of the node directory merged two budgets and kept spending, that spending counts once in each budget here.
 #[test]
 fn what_a_joint_budget_spent_elsewhere_counts_in_every_budget_that_it_was() {
     let identity = identity();

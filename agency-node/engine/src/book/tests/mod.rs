@@ -1,4 +1,4 @@
-//! The book never lets more be charged than the limit, over any sequence of jobs and restarts.
+//! Tests that charges never exceed the limit, for any sequence of jobs and restarts.
 
 mod grants;
 mod joining;
@@ -31,7 +31,7 @@ pub(super) fn gaussian(z: f64) -> RdpCurve {
     tributary_dp::subsampled_gaussian(1.0, z).unwrap()
 }
 
-/// Terms of accounts as they were opened before they counted in Gaussian differential privacy.
+/// Returns the terms of an account that predates Gaussian accounting.
 pub(super) fn renyi_limit(epsilon: f64) -> BudgetLimit {
     let order = order_for(epsilon, 1e-6 * 0.999).unwrap();
     let rdp = epsilon - conversion(order, 1e-6 * 0.999);
@@ -44,7 +44,7 @@ pub(super) fn renyi_book(identity: &Identity, epsilon: f64) -> (Book, Vec<Entry>
     (book, vec![entry])
 }
 
-/// A job of so many training attempts.
+/// Returns the cost of a job with `training` attempts.
 pub(super) fn cost(z: f64, training: u32) -> JobCost {
     plan(&[(Operation::Training, z, training)])
 }
@@ -111,7 +111,7 @@ fn one_attempt_is_charged_once_also_after_a_restart() {
     assert_eq!(again, BookError::AlreadyCharged { job: "a".into(), round: 4, attempt: 0 });
     let retry = ChargeEntry { attempt: 1, ..charge("a", 4) };
     book.charge("d", retry, Some(&unit), AT, &identity).unwrap();
-    // A release with noise that costs nothing is a mistake, not a gift.
+    // A noisy release without a cost is an error.
     let free = book.charge("d", charge("a", 5), None, AT, &identity);
     assert_eq!(free.unwrap_err(), BookError::BadCost);
 }
@@ -144,7 +144,7 @@ fn exact_sums_end_every_bound_and_leave_once_per_round() {
     entries.extend(book.accept_unprotected("d", "a", AT, &identity).unwrap());
     assert!(book.accept_unprotected("d", "a", AT, &identity).unwrap().is_none());
     assert_eq!(entries.last().unwrap().kind, "budget-unprotected");
-    // A release with noise has no place in such a job: it would be free.
+    // Such a job must not make a noisy release, which would go uncharged.
     let private = book.charge("d", charge("a", 0), Some(&gaussian(9.0)), AT, &identity);
     assert_eq!(private.unwrap_err(), BookError::BadCost);
     entries.push(book.charge("d", charge("a", 0), None, AT, &identity).unwrap());
@@ -189,7 +189,7 @@ fn what_left_is_noted_once_and_only_what_was_paid_for() {
     entries.push(sent);
     let replayed = Book::replay(&entries).unwrap();
     assert!(replayed.account("d").unwrap().open["a"].attempts[&(0, 0)].sent);
-    // An entry about something that was never paid for locks the book.
+    // An entry for an attempt that was never charged locks the ledger.
     let mut forged = Book::replay(&twice).unwrap();
     let what = BookEntry::Sent {
         dataset: "d".into(),
@@ -278,7 +278,7 @@ proptest! {
             let status = book.status("d").unwrap();
             prop_assert!(status.committed <= 3.0 && status.spent <= status.committed);
         }
-        // What a restart finds is what was there.
+        // A restart recovers the same state.
         let replayed = Book::replay(&entries).unwrap();
         prop_assert_eq!(replayed.status("d"), book.status("d"));
         // The true cost of what was charged is within the limit.

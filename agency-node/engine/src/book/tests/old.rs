@@ -1,11 +1,11 @@
-//! Books of version 0.1 are read for good, and gone on with.
+//! Tests that ledgers of version 0.1 can still be read and extended.
 
 use serde_json::json;
 
 use super::super::grant::total;
 use super::*;
 
-/// A book as version 0.1 wrote it: reservations without prices, charges with an operation, no unit.
+/// A ledger as version 0.1 wrote it: reservations without prices, charges with an operation, no unit.
 fn old_book() -> Vec<Entry> {
     let mut chain = Chain::new();
     let limit = json!({"epsilon": 8.0, "delta": 1e-6, "order": 6, "rdp": 5.5});
@@ -40,7 +40,7 @@ fn a_book_of_version_0_1_is_gone_on_with() {
     assert_eq!(account.limit.unit, ProtectedUnit::Record);
     let left = account.open["a"].left().unwrap();
     assert_eq!((left[&Operation::Statistics], left[&Operation::Training]), (0, 2));
-    // Its running job goes on with the numbers that it reserved.
+    // The ledger's open job continues with its original reservation.
     let order = account.limit.order;
     let small = gaussian(20.0);
     assert!(small.at(order).unwrap() < 0.1);
@@ -53,7 +53,7 @@ fn a_book_of_version_0_1_is_gone_on_with() {
     let before = book.account("d").unwrap().committed().rdp;
     entries.extend(book.reserve("d", "b", &cost(9.0, 2), AT, &identity).unwrap());
     assert_eq!(Book::replay(&entries).unwrap().status("d"), book.status("d"));
-    // It counts as it always did, and its new entries have the fields that they always had.
+    // The accounting method and the fields of new entries are unchanged.
     let grant = &entries.last().unwrap().body["grant"];
     assert!(grant["lines"]["training"].get("gaussian").is_none(), "{grant}");
     let two = 2.0 * gaussian(9.0).at(order).unwrap();
@@ -61,7 +61,7 @@ fn a_book_of_version_0_1_is_gone_on_with() {
     assert!((committed / two - 1.0).abs() < 1e-9, "{committed} {two}");
 }
 
-/// Accounts that were opened before there were two counts have one for good, and spend as they did.
+/// Accounts that predate Gaussian accounting keep using Renyi accounting alone.
 #[test]
 fn an_account_with_one_count_goes_on_as_it_began() {
     let identity = identity();
@@ -87,7 +87,8 @@ fn an_account_with_one_count_goes_on_as_it_began() {
     assert!(book.account("d").unwrap().limit.gaussian.is_none());
 }
 
-/// What the first release granted a job. Each addition is rounded up, so the sum holds in one order of the kinds alone.
+/// Checks a grant written by the first release. Each addition is rounded up, so the sum matches for only one ordering
+/// of the kinds.
 #[test]
 fn a_grant_of_the_first_release_adds_up_to_the_last_bit() {
     let grant: Grant = serde_json::from_value(json!({

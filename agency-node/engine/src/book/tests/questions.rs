@@ -1,4 +1,4 @@
-//! Questions: one exact release of everybody, of which a few attempts are reserved.
+//! Tests of queries: one release without sampling, for which a few attempts are reserved.
 
 use tributary_dp::{JobPrivacy, NoiseScope, Release, ReleaseParameters};
 
@@ -31,7 +31,7 @@ fn question(release: &Release, attempts: u32) -> JobCost {
     JobCost::of(&privacy, ProtectedUnit::Record, 0).unwrap()
 }
 
-/// Asks once, and needs one attempt of three.
+/// Runs one query that uses one of its three attempts.
 fn ask(
     book: &mut Book,
     job: &str,
@@ -63,7 +63,7 @@ fn a_question_takes_what_whoever_asks_was_told_and_the_last_one_hears_what_would
             let status = book.status("d").unwrap();
             assert!((status.share / told / f64::from(asked) - 1.0).abs() < 1e-6, "{asked}");
         };
-        // The last ones lack room for attempts that they would not need.
+        // The last queries are refused because their spare attempts do not fit.
         assert!((fits - 2..=fits).contains(&asked), "{asked} of {fits}");
         let BookError::Exhausted(exhausted) = refused else { panic!("{refused}") };
         let advice = exhausted.advice.unwrap();
@@ -77,7 +77,7 @@ fn a_question_takes_what_whoever_asks_was_told_and_the_last_one_hears_what_would
     }
 }
 
-/// Where the Gaussian count is used up, a question takes what it costs by the other one.
+/// Once Gaussian accounting is exhausted, a query's share is computed by Renyi accounting.
 #[test]
 fn a_share_is_of_the_count_that_is_left() {
     let identity = identity();

@@ -1,4 +1,4 @@
-//! One account for everything that the same people may be in, and one unit that jobs must protect.
+//! Tests of accounts that datasets about the same people share, and of the privacy unit that jobs must protect.
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn datasets_that_share_a_budget_add_up_in_one_account() {
     let identity = identity();
     let (mut book, mut entries) = book(&identity, 3.0);
     entries.push(book.share("copy", "d", AT, &identity).unwrap());
-    // A name that shares leads to the account itself.
+    // Sharing with a dataset that itself shares an account resolves to that account.
     entries.push(book.share("extract", "copy", AT, &identity).unwrap());
     assert_eq!(book.account_of("extract"), Some("d"));
     entries.extend(book.reserve("d", "a", &cost(4.0, 1), AT, &identity).unwrap());
@@ -25,7 +25,7 @@ fn datasets_that_share_a_budget_add_up_in_one_account() {
     let replayed = Book::replay(&entries).unwrap();
     assert_eq!(replayed.status("copy"), book.status("d"));
     assert!(replayed.is_closed("b"));
-    // Exact sums of the one are exact sums of the other.
+    // Noise-free sums of one dataset also mark the other as unprotected.
     book.accept_unprotected("copy", "e", AT, &identity).unwrap();
     assert!(book.status("d").unwrap().unprotected);
 }
@@ -75,7 +75,7 @@ fn a_job_with_another_unit_is_refused_with_a_sentence() {
     }
 }
 
-/// A directory is copied, and both copies release: each counts what the other has spent, once.
+/// A node directory is copied and both copies spend budget. Each counts the other's spending exactly once.
 #[test]
 fn what_a_copy_has_spent_counts_once() {
     let identity = identity();
@@ -96,14 +96,14 @@ fn what_a_copy_has_spent_counts_once() {
     let charged = |book: &Book| book.account("d").unwrap().charged().rdp / each;
     assert!((charged(&one) - 3.0).abs() < 1e-9 && charged(&one) >= 3.0);
     assert!(one.absorb(&entries, &others, AT, &identity).unwrap().is_empty(), "once");
-    // What it spends later counts later, also after a restart.
+    // The copy's later spending is absorbed too, even after a restart.
     spend(&mut two, "later", &mut others);
     let mut one = Book::replay(&entries).unwrap();
     let later = one.absorb(&entries, &others, AT, &identity).unwrap();
     assert_eq!(later.len(), 1);
     entries.extend(later);
     assert!((charged(&one) - 4.0).abs() < 1e-9);
-    // The directory is copied in the middle of a job: what each has charged of it counts.
+    // The directory is copied during a job. The charges of both copies count.
     entries.extend(one.reserve("d", "open", &cost(20.0, 4), AT, &identity).unwrap());
     let both = |book: &mut Book, round: u32, entries: &mut Vec<Entry>| {
         let unit = gaussian(20.0);
@@ -121,7 +121,7 @@ fn what_a_copy_has_spent_counts_once() {
     assert!(matches!(new.absorb(&first, &others, AT, &identity), Err(BookError::OtherTerms(_))));
 }
 
-/// A directory is copied between a job's training and its evaluations, and held-out records are in those of both copies.
+/// A directory is copied between a job's training and its evaluations, so both copies evaluate on the held-out records.
 #[test]
 fn parts_of_a_job_that_went_on_in_a_copy_count_twice() {
     let identity = identity();
@@ -147,7 +147,7 @@ fn parts_of_a_job_that_went_on_in_a_copy_count_twice() {
     assert!(charged >= 2.0 * each, "{charged} for {each}");
 }
 
-/// What a book gives back for one job may outweigh what it spends on the next; what that one takes of delta counts.
+/// A refund for one job may exceed the charges of the next job, whose delta terms must still count.
 #[test]
 fn delta_is_absorbed_also_where_less_was_charged_than_before() {
     let identity = identity();
@@ -168,8 +168,8 @@ fn delta_is_absorbed_also_where_less_was_charged_than_before() {
     assert!(before > 0.0 && delta(&one) >= 2.0 * before);
 }
 
-/// A book of before it counted in Gaussian differential privacy has no number for it: the account goes on by Renyi
-/// divergence, with all that was spent in both.
+/// A ledger that predates Gaussian accounting has no Gaussian costs, so the account continues under Renyi accounting
+/// with the spending of both.
 #[test]
 fn an_older_book_is_absorbed_as_it_counted() {
     let identity = identity();
@@ -186,13 +186,13 @@ fn an_older_book_is_absorbed_as_it_counted() {
     let there = old.account("d").unwrap().charged().rdp;
     entries.extend(new.absorb(&entries, &others, AT, &identity).unwrap());
     assert!(new.account("d").unwrap().charged().rdp >= 2.0 * there);
-    // What is shown is by Renyi divergence alone, and so is what fits.
+    // Both the reported spending and the limit check use only Renyi accounting.
     assert!(new.status("d").unwrap().spent > old.status("d").unwrap().spent);
     spend(&mut new, "later", &mut entries);
     assert_eq!(Book::replay(&entries).unwrap().status("d"), new.status("d"));
 }
 
-/// Entries of a copy were lost: nobody knows what they charged, and no limit of the copy bounds it in Renyi divergence.
+/// If a copy lost entries, their charges are unknown, and the copy's limit does not bound them in Renyi divergence.
 #[test]
 fn what_was_lost_elsewhere_leaves_nothing_here() {
     let identity = identity();

@@ -1,10 +1,10 @@
-//! What the jobs of a study have committed: never less than they have, whatever happens to the account.
+//! Tests that a study's committed budget is never underestimated, whatever happens to the account.
 
 use super::*;
 
 const STUDY: &str = "77ab";
 
-/// A job of a study that is over: one release of the two that it might have had.
+/// Runs and closes a study's job that uses one of its two reserved releases.
 fn spend(book: &mut Book, (dataset, job): (&str, &str), identity: &Identity) -> Vec<Entry> {
     let cost = cost(20.0, 2);
     let reserved =
@@ -39,7 +39,7 @@ fn jobs_of_a_study_add_up_and_no_others_count() {
         entries.extend(book.reserve_for("d", (job, study, None), &cost, AT, &identity).unwrap());
         assert_eq!(committed(&book, "d"), last, "{job}");
     }
-    // What was not released is free again, and what was is not.
+    // Unused reservations are freed, but charges remain.
     entries.push(book.charge("d", charge("a", 0), Some(&gaussian(20.0)), AT, &identity).unwrap());
     for job in ["a", "b", "c"] {
         entries.extend(book.close(job, AT, &identity).unwrap());
@@ -51,7 +51,7 @@ fn jobs_of_a_study_add_up_and_no_others_count() {
     assert_eq!(book.committed_by_study("none", STUDY), None);
 }
 
-/// Entries about jobs without a study have the fields that they always had, and so their hashes.
+/// Entries for jobs without a study keep their original fields, and therefore their hashes.
 #[test]
 fn a_job_without_a_study_is_written_as_before() {
     let identity = identity();
@@ -93,7 +93,7 @@ fn what_a_study_took_in_a_copy_counts_here() {
         let (here, there) = (committed(&here, "d"), committed(&there, "d"));
         assert!((here / there - 1.0).abs() < 1e-9, "{here} {there}");
     }
-    // Nobody else's study has taken it.
+    // The spending is not attributed to another study.
     assert_eq!(here.committed_by_study("d", "88cd"), Some(0.0));
     assert_eq!(committed(&Book::replay(&entries).unwrap(), "d"), committed(&here, "d"));
     // Lost entries may have been about this study.

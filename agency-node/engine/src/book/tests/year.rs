@@ -1,4 +1,4 @@
-//! The bound of a year: a rate, over what was charged lately and what is reserved.
+//! Tests of the yearly limit on recent charges and open reservations.
 
 use super::*;
 use crate::book::year::Year;
@@ -44,11 +44,11 @@ fn a_year_counts_what_was_charged_in_it_and_all_that_is_reserved() {
         let committed = year(&book, now).committed;
         assert!((committed - expected).abs() < 1e-9, "{now}: {committed}");
     }
-    // The limit for good has forgotten nothing, and neither has a book that is read again.
+    // All charges still count against the permanent limit, also after the ledger is replayed.
     assert!(book.status("d").unwrap().spent > 0.0);
     let again = Book::replay(&entries).unwrap();
     assert_eq!(year(&again, AT), year(&book, AT));
-    // Whoever does not know the time counts everything.
+    // Without a clock, all charges count.
     let unknown = book.year("d", "next", None, None).unwrap();
     assert!((unknown.committed - spent).abs() < 1e-9);
 }

@@ -1,7 +1,7 @@
-//! What a job would do here, in plain words, for the person who has to approve it.
+//! The brief: a plain-language summary of what a job would do at this node, for the data steward who approves it.
 //!
-//! Made from the manifest, its plan, the policy, the book and the list of peers: nothing in it is the
-//! aggregator's own description but the job's name and purpose, and of a question the name.
+//! The brief is derived from the manifest, its plan, the policy, the budget ledger and the pinned keys. Only the job's
+//! name and purpose (for a query, only the name) are text supplied by the aggregator.
 
 mod study;
 mod subject;
@@ -22,7 +22,7 @@ use crate::policy::{Policy, resources};
 
 pub use study::{StudyBrief, StudyBudget, TermFit};
 
-/// The brief.
+/// The summary of a job for a data steward.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Brief {
     /// `job`; a study's brief says `study`.
@@ -31,11 +31,12 @@ pub struct Brief {
     pub job: String,
     /// Its name.
     pub name: String,
-    /// What it is for, as its author says; of a question what it asks.
+    /// The purpose stated by the job's author, or a description of the query.
     pub purpose: String,
-    /// Who asks: the aggregator's address and the fingerprint of its pinned key.
+    /// The aggregator's address and the fingerprint of its pinned key.
     pub aggregator: [String; 2],
-    /// What the aggregator calls it. No job names a person, and by this the central team finds who has submitted it.
+    /// The aggregator's identifier of the submission. Jobs name no person, but the central team can look up the
+    /// submitter by it.
     pub submission: String,
     /// The study that it names; absent where it names none.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -43,35 +44,35 @@ pub struct Brief {
     /// The project that it names; absent where it names none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// What is asked, and what leaves for the answer, in words; empty where the job trains a model.
+    /// Description of the query and of the data released to answer it. Empty for a training job.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub question: Vec<String>,
-    /// What runs.
+    /// The computation.
     pub work: Work,
-    /// On which data.
+    /// The data that is read.
     pub data: Data,
-    /// At what privacy cost.
+    /// The privacy guarantee.
     pub privacy: Privacy,
-    /// What it does to the budget; absent in mode `none`.
+    /// The effect on the privacy budget. Absent in mode `none`.
     pub budget: Option<Budget>,
-    /// Who else takes part.
+    /// The participating agencies.
     pub roster: Vec<Member>,
-    /// Fewest agencies whose sum is opened, and colluding agencies that the noise allows for.
+    /// Minimum number of agencies in a sum that can be unmasked.
     pub least_survivors: u16,
     /// Colluding agencies that the noise allows for.
     pub colluders: u16,
-    /// What leaves this node, in words.
+    /// Descriptions of everything that leaves this node.
     pub leaves: Vec<String>,
-    /// What the policy says against it; absent if nothing.
+    /// The policy violation, if any.
     pub policy: Option<String>,
-    /// What was decided about it last.
+    /// The latest decision about the job.
     pub decision: Option<Decision>,
-    /// Who has approved it.
+    /// The approvals given so far.
     pub approvals: Vec<Given>,
-    /// Who asks, if the aggregator has said so. The caller fills it in from the node's state.
+    /// The requester, if the aggregator has named one. The caller fills it in from the node's state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requester: Option<crate::consent::Requester>,
-    /// How many have to.
+    /// Number of approvals required.
     pub people: u32,
 }
 
@@ -84,17 +85,17 @@ pub struct NamedStudy {
     pub title: Option<String>,
 }
 
-/// What runs.
+/// The computation that a job performs.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Work {
-    /// The model, in words.
+    /// Description of the model.
     pub model: String,
-    /// Its parameters.
+    /// Number of model parameters.
     pub parameters: u64,
     /// The tensors among them that stay at this node; empty where all are shared.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
-    /// Hash of the job from whose model this one goes on; absent where it starts afresh.
+    /// Hash of the job whose model is the starting point. Absent if training starts from scratch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_job: Option<String>,
     /// Secure rounds of training.
@@ -103,36 +104,36 @@ pub struct Work {
     pub statistics: bool,
     /// Passes over the records between two rounds; 0 for one step a round.
     pub local_epochs: u32,
-    /// With SCAFFOLD, the steps that take their place.
+    /// With SCAFFOLD, the number of local steps, which replace local epochs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_steps: Option<u32>,
-    /// What has to hold between groups of people for the model to leave the aggregator; absent where nothing has to.
+    /// Description of the fairness gate, if the job has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gate: Option<String>,
-    /// What the papers of its model say about it in its author's words.
+    /// The author's statements in the model card.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub papers: Vec<String>,
     /// Estimate of memory, MiB.
     pub memory_mib: u64,
-    /// Estimate of the time that one processor core takes for a round, seconds; absent where nothing follows from the model.
+    /// Estimated seconds per round on one processor core. Absent if the model allows no estimate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seconds_a_round: Option<f64>,
 }
 
-/// On which data.
+/// The data that a job reads.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Data {
     /// The dataset.
     pub dataset: String,
-    /// Version of its file now, as this node names it, or why there is none.
+    /// The current version of the dataset's file, or the error in determining it.
     pub version: Result<String, VersionError>,
     /// Rows of the file now, if it can be read.
     pub rows: Option<u64>,
-    /// The count that others are told.
+    /// The rounded, public record count.
     pub declared_records: u64,
     /// Columns that are read, with what they are used for.
     pub columns: Vec<String>,
-    /// Those of them that the dataset's card does not show.
+    /// The columns that are read but not shown on the dataset card.
     #[serde(flatten)]
     pub unshown: Unshown,
     /// Whether there is a card.
@@ -140,45 +141,45 @@ pub struct Data {
     pub has_card: bool,
 }
 
-/// At what privacy cost.
+/// The privacy guarantee of a job.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Privacy {
     /// The mode.
     pub mode: String,
-    /// Who is protected against whom.
+    /// Description of who is protected against which adversary.
     pub promise: String,
-    /// Whose presence is hidden; absent in mode `none`.
+    /// The privacy unit. Absent in mode `none`.
     pub unit: Option<String>,
     /// Delta.
     pub delta: f64,
-    /// Epsilon by adversary, in words; empty in mode `none`.
+    /// Each adversary's description with its epsilon. Empty in mode `none`.
     pub epsilon: Vec<(String, f64)>,
-    /// What to think about delta, if it is too large.
+    /// A warning if delta is too large.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remark: Option<String>,
-    /// What epsilon does not cover, if the job's bounds and values were read from a table.
+    /// A warning that epsilon does not cover the job's bounds and values, if they were read from a table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_covered: Option<String>,
 }
 
-/// What it does to the budget.
+/// The effect of a job on the privacy budget.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Budget {
     /// Epsilon committed over all jobs now.
     pub committed: f64,
-    /// The same after this job.
+    /// Epsilon committed over all jobs, including this one.
     pub would_be: f64,
-    /// The limit for good.
+    /// The permanent epsilon limit.
     pub limit: f64,
     /// Epsilon committed in the last 365 days.
     pub year: f64,
-    /// The same after this job.
+    /// Epsilon committed in the last 365 days, including this job.
     pub year_would_be: f64,
     /// The policy's limit for a year.
     pub year_limit: f64,
-    /// Delta of all of them.
+    /// Delta of all these epsilons.
     pub delta: f64,
-    /// Of a question, the share of the dataset's budget that it may take.
+    /// For a query, the fraction of the dataset's budget that it may use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub share: Option<f64>,
 }
@@ -194,7 +195,7 @@ pub struct Member {
     pub pin: String,
 }
 
-/// What a brief is made from.
+/// The inputs from which a brief is built.
 pub struct Sources<'a> {
     /// This agency.
     pub agency: &'a str,
@@ -202,24 +203,24 @@ pub struct Sources<'a> {
     pub aggregator: [String; 2],
     /// The policy.
     pub policy: &'a Policy,
-    /// The book.
+    /// The budget ledger.
     pub book: &'a Book,
-    /// What was decided so far.
+    /// The agency's decisions so far.
     pub consent: &'a Consent,
     /// Version of the dataset's file.
     pub version: Result<String, VersionError>,
-    /// Its rows.
+    /// Number of rows in the dataset.
     pub rows: Option<u64>,
-    /// The time.
+    /// The current time.
     pub now: Option<time::OffsetDateTime>,
     /// The dataset's card.
     pub card: CardFound,
-    /// Who has approved the job.
+    /// The job's approvals so far.
     pub approvals: Vec<Given>,
 }
 
 impl Brief {
-    /// Of a job.
+    /// Builds the brief of a job.
     pub fn of(job: &Job, from: &Sources<'_>) -> Self {
         let (manifest, spec, plan) = (job.manifest(), job.spec(), job.plan());
         let declared = manifest.roster.iter().find(|entry| entry.agency == from.agency);
@@ -351,7 +352,7 @@ fn leaves(job: &Job) -> Vec<String> {
     ));
     if job.spec().card.as_ref().is_some_and(|card| card.name_agencies) {
         leaves.push(
-            "to whoever is given the model: this agency's name, its declared records and the card of the dataset"
+            "to recipients of the model: this agency's name, its declared records and the card of the dataset"
                 .to_owned(),
         );
     }

@@ -1,7 +1,7 @@
-//! What somebody asks for with a study, in plain words, for the person who has to approve it.
+//! A plain-language summary of a study, for the data steward who approves it.
 //!
-//! Title and purpose are the author's words; the aggregator names who asks, and nobody here can verify that. Everything else
-//! follows from the study, the dataset's terms and the budget.
+//! The author supplies the title and purpose. The aggregator names the requester, which the node cannot verify.
+//! Everything else is derived from the study, the dataset's terms of use and the budget.
 
 use serde::Serialize;
 use tributary_job::catalogue::{Fit, Study, Terms, Unshown, Use, fit};
@@ -17,16 +17,16 @@ pub struct StudyBrief {
     pub kind: &'static str,
     /// The study's hash, hex.
     pub study: String,
-    /// The study, with who asks and when.
+    /// The study, including its requester and time.
     #[serde(flatten)]
     pub asks: Study,
-    /// Who offers it: the aggregator's address and the fingerprint of its pinned key.
+    /// The aggregator's address and the fingerprint of its pinned key.
     pub aggregator: [String; 2],
-    /// What it does to the budget; absent if the dataset has none.
+    /// The effect on the privacy budget. Absent if the dataset has none.
     pub budget: Option<StudyBudget>,
     /// Columns that its jobs may read: those that it names, or else those that the dataset's card shows.
     pub readable: Vec<String>,
-    /// Those of them that the card does not show.
+    /// The readable columns that the dataset card does not show.
     #[serde(flatten)]
     pub unshown: Unshown,
     /// Each code of the dataset's terms, and how the purpose fits it; empty without a card.
@@ -34,25 +34,25 @@ pub struct StudyBrief {
     /// Why the terms cannot be read, if that is so.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub terms_problem: Option<String>,
-    /// What was decided about it last.
+    /// The latest decision about the study.
     pub decision: Option<Decision>,
-    /// Who has approved it.
+    /// The approvals given so far.
     pub approvals: Vec<Given>,
-    /// Who asks, if the aggregator has said so. The caller fills it in from the node's state.
+    /// The requester, if the aggregator has named one. The caller fills it in from the node's state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requester: Option<crate::consent::Requester>,
-    /// How many have to.
+    /// Number of approvals required.
     pub people: u32,
 }
 
-/// Epsilon, as the dataset's account counts it.
+/// A study's budget figures, in epsilon under the terms of the dataset's account.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct StudyBudget {
-    /// What the study's jobs have taken so far.
+    /// Epsilon that the study's jobs have committed.
     pub taken: f64,
-    /// What remains for everybody.
+    /// Epsilon remaining for all jobs.
     pub left: f64,
-    /// The account's limit for good.
+    /// The account's permanent limit.
     pub limit: f64,
 }
 
@@ -61,14 +61,14 @@ pub struct StudyBudget {
 pub struct TermFit {
     /// The code, as in `NCU`.
     pub code: String,
-    /// What it means.
+    /// The meaning of the code.
     pub words: String,
-    /// `fits`, `person` (somebody has to look at it) or `excluded`.
+    /// `fits`, `person` (a steward must review it) or `excluded`.
     pub fit: &'static str,
 }
 
 impl StudyBrief {
-    /// Of a study with its hash, hex.
+    /// Builds the brief of a study from its hex hash and contents.
     pub fn of(
         (hash, study): (&str, &Study),
         aggregator: [String; 2],
@@ -82,7 +82,7 @@ impl StudyBrief {
             left: status.left,
             limit: status.limit,
         });
-        // Columns and terms are a matter of what is done in a project.
+        // Columns and terms of use apply to the work within a project, not to its charter.
         let known = card.as_ref().ok().and_then(Option::as_ref).filter(|_| !study.charter);
         let shown =
             known.iter().flat_map(|card| &card.columns).filter(|(_, column)| !column.hidden);
@@ -112,7 +112,7 @@ impl StudyBrief {
     }
 }
 
-/// How a study fits each code by itself.
+/// Evaluates a study against each code of the terms separately.
 fn each_code(terms: &Terms, study: &Study) -> Vec<TermFit> {
     let alone = |at: usize, code: &str| match at {
         0 => Terms { permission: code.to_owned(), modifiers: Vec::new() },

@@ -1,7 +1,7 @@
-//! What a job trains and what it reads, in words for somebody who has to approve it. What a question asks it says
-//! itself.
+//! Describes the model that a job trains and the columns that it reads, for a data steward. A query provides its own
+//! description.
 //!
-//! Made from the specification alone. Knows no policy and no budget.
+//! The descriptions use only the job specification, not the policy or the budget.
 
 use tributary_job::JobSpec;
 use tributary_job::card::CardSpec;
@@ -9,18 +9,18 @@ use tributary_job::fairness::{FairnessSpec, GateSpec};
 use tributary_job::query::{Column, QuerySpec};
 use tributary_job::spec::{FeatureSpec, FeatureUse, GroupSpec, LabelValues, printable};
 
-/// What is said of numbers that a model learns in the place of a label.
-const LEARNED: &str = "; what is to be predicted";
+/// Note on a column that the model predicts in place of a label.
+const LEARNED: &str = "; the target";
 
-/// What is said of a model that learns numbers without noise, whatever it computes.
+/// Warning for any model that learns numeric targets without noise.
 const UNHIDDEN: &str =
     "without noise a column that singles one record out puts the record's numbers into the sum";
 
-/// The same of one that learns anything else.
+/// Warning for a model that learns other labels without noise.
 const UNHIDDEN_LABELS: &str =
     "without noise a column that singles one record out shows how that record is labelled";
 
-/// The model.
+/// Describes the model.
 pub(super) fn model(spec: &JobSpec) -> String {
     let words = spec.model.family().in_words_for(&spec.data);
     match (spec.gives_numbers_away(), spec.gives_labels_away()) {
@@ -30,7 +30,7 @@ pub(super) fn model(spec: &JobSpec) -> String {
     }
 }
 
-/// What the author says about the model, for whoever is given it: in a line for each text.
+/// Returns one line for each of the author's statements in the model card.
 pub(super) fn papers(spec: &JobSpec) -> Vec<String> {
     let Some(CardSpec { intended_use, limits, .. }) = &spec.card else { return Vec::new() };
     let texts = [("it is meant for this", intended_use), ("these are its limits", limits)];
@@ -49,7 +49,7 @@ pub(super) fn columns(spec: &JobSpec) -> Vec<String> {
     columns.iter().map(|column| printable(column)).collect()
 }
 
-/// What has to hold between groups of people for the model to leave the aggregator; `None` where nothing has to.
+/// Describes the fairness gate that the model must pass to leave the aggregator, if there is one.
 pub(super) fn gate(spec: &JobSpec) -> Option<String> {
     let FairnessSpec { gate, threshold, .. } = spec.fairness.as_ref()?;
     let line = |line: &GateSpec| {
@@ -63,9 +63,9 @@ pub(super) fn gate(spec: &JobSpec) -> Option<String> {
     };
     let lines: Vec<String> = gate.iter().map(line).collect();
     Some(printable(&format!(
-        "its model leaves the aggregator only if it treats groups alike, or if an operator lets it out: {} (chosen is who \
-         gets a probability of at least {threshold}). Whoever wrote the job has chosen that, and may ask for more than any \
-         model does",
+        "its model leaves the aggregator only if it passes the fairness gate, or if an operator waives the gate: {} \
+         (a record is predicted positive from probability {threshold}). The job's author chose these limits, which \
+         may be stricter than any model can meet",
         lines.join("; ")
     )))
 }
@@ -73,10 +73,10 @@ pub(super) fn gate(spec: &JobSpec) -> Option<String> {
 fn of_question(query: &QuerySpec) -> Vec<String> {
     let column = |(name, column): (&String, &Column)| match column {
         Column::Number { .. } => format!("{name} (a number)"),
-        Column::Text { values } => format!("{name} (which of {} listed values)", values.len()),
+        Column::Text { values } => format!("{name} (one of {} listed values)", values.len()),
         Column::Time { column, part, .. } => format!("{column} (the {})", part.in_words()),
     };
-    let person = query.person.iter().map(|person| format!("{} (whose a row is)", person.column));
+    let person = query.person.iter().map(|person| format!("{} (the person identifier)", person.column));
     query.columns.iter().map(column).chain(person).collect()
 }
 
@@ -86,13 +86,13 @@ fn of_training(spec: &JobSpec) -> Vec<String> {
         let (name, learned) = (part.name(), if part.is_learned { LEARNED } else { "" });
         match part.feature {
             FeatureSpec::Numeric { min, max, .. } => {
-                format!("{name} (a number, cut to {min} to {max}{learned})")
+                format!("{name} (a number, clamped to {min} to {max}{learned})")
             }
             FeatureSpec::Category { values, .. } => {
-                format!("{name} (which of {} listed values{learned})", values.len())
+                format!("{name} (one of {} listed values{learned})", values.len())
             }
             FeatureSpec::Block { min, max, .. } => {
-                format!("{name} (numbers, cut to {min} to {max}{learned})")
+                format!("{name} (numbers, clamped to {min} to {max}{learned})")
             }
         }
     };
@@ -106,21 +106,21 @@ fn of_training(spec: &JobSpec) -> Vec<String> {
             text.pair.iter().map(|column| format!("{column} (text that is compared with it)"));
         std::iter::once(own).chain(pair).chain(prompts)
     });
-    // A language model has no label beside its text, nor have rows whose numbers are learned.
+    // Language models and models that predict their own numeric columns have no separate label.
     let label = data.has_label().then_some(&data.label.column);
     let label = label.map(|column| match data.label.values {
         LabelValues::Number { min, max } => {
-            format!("{column} (what is to be predicted: a number, cut to {min} to {max})")
+            format!("{column} (the target: a number, clamped to {min} to {max})")
         }
         LabelValues::Count { max } => {
-            format!("{column} (what is to be predicted: a count, cut to {max})")
+            format!("{column} (the target: a count, clamped to {max})")
         }
-        _ => format!("{column} (what is to be predicted)"),
+        _ => format!("{column} (the target)"),
     });
     let duration = data.label.duration.iter();
     let duration = duration.map(|column| format!("{column} (the time to the event)"));
     let exposure = data.label.exposure.iter();
-    let exposure = exposure.map(|column| format!("{column} (how long or how much was counted)"));
+    let exposure = exposure.map(|column| format!("{column} (the exposure of the count)"));
     let duration = duration.chain(exposure);
     let person =
         data.person_column.iter().map(|column| format!("{column} (the person identifier)"));
@@ -129,7 +129,7 @@ fn of_training(spec: &JobSpec) -> Vec<String> {
     features.chain(text).chain(label).chain(duration).chain(person).chain(groups).collect()
 }
 
-/// A column that tells groups of people apart, such as their sex.
+/// Describes a column with a sensitive attribute, such as sex.
 fn of_groups(spec: &JobSpec, groups: &GroupSpec) -> String {
     let (column, names) = (&groups.column, groups.names().join(", "));
     let is_input = spec.data.features.iter().any(|f| f.columns().any(|input| input == **column));
@@ -170,10 +170,10 @@ mod tests {
         }
         spec.data.label = tributary_job::spec::LabelSpec::binary("topic", "a", "b");
         assert!(model(&spec).contains("all of it trained, with 1 outputs"));
-        assert_eq!(columns(&spec)[1], "topic (what is to be predicted)");
+        assert_eq!(columns(&spec)[1], "topic (the target)");
     }
 
-    /// A regression, or with another word an autoencoder.
+    /// A regression job, which becomes an autoencoder if one word is replaced.
     const NUMBERS: &str = r#"
         name = "stay"
         description = "How long a stay will be."
@@ -207,14 +207,14 @@ mod tests {
         let hidden = JobSpec::from_toml(&NUMBERS.replace("mode = \"none\"", private)).unwrap();
         assert!(!model(&hidden).contains(UNHIDDEN), "{}", model(&hidden));
         let wanted = [
-            "age (a number, cut to 0 to 110)",
-            "d0 to d0 (numbers, cut to 0 to 60)",
-            "d1 to d2 (numbers, cut to 0 to 60; what is to be predicted)",
+            "age (a number, clamped to 0 to 110)",
+            "d0 to d0 (numbers, clamped to 0 to 60)",
+            "d1 to d2 (numbers, clamped to 0 to 60; the target)",
         ];
         assert_eq!(columns(&spec), wanted);
         let copy = NUMBERS.replace("\"features\"", "\"inputs\"").replace("[1, 2]", "[1, 4]");
         let spec = JobSpec::from_toml(&copy.replace("[2, 2]", "[4, 4]")).unwrap();
-        assert!(model(&spec).contains("it learns to give back what it reads, and can repeat"));
+        assert!(model(&spec).contains("it learns to reconstruct its inputs, and can repeat"));
         assert_eq!(columns(&spec).len(), 2);
     }
 
@@ -245,7 +245,7 @@ mod tests {
         for part in [
             "true positive rate by sex, at least 0.8 of any other's",
             "; selection rate by sex, at most 0.5 apart (",
-            "of at least 0.7)",
+            "from probability 0.7)",
         ] {
             assert!(words.contains(part), "{part}: {words}");
         }

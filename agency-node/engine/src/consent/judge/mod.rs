@@ -1,7 +1,8 @@
-//! Whether a job may run now: the newest decision, the policy's automatic bounds, or no approval at all.
+//! Decides whether a job may run now: by a steward's decision, by the policy's automatic bounds, or because no approval
+//! is required.
 //!
-//! Pure: the same facts give the same verdict. Whoever says no to a job has ended it; an approval that does not hold in every
-//! point counts as none.
+//! The verdict is a pure function of its inputs. Any refusal ends a job, and an approval that fails any check is
+//! treated as absent.
 
 use time::OffsetDateTime;
 use tributary_job::{JobSpec, Operation};
@@ -15,7 +16,7 @@ use super::validity::{Kind, Lapse, Subject};
 use super::{Consent, projects, reader};
 use crate::policy::{self, Policy};
 
-/// What is judged.
+/// A job, with the facts on which its verdict depends.
 pub struct Case<'a> {
     /// This agency.
     pub agency: &'a str,
@@ -23,86 +24,85 @@ pub struct Case<'a> {
     pub job: &'a str,
     /// The job.
     pub spec: &'a JobSpec,
-    /// Kinds of what it releases.
+    /// The kinds of release that the job makes.
     pub releases: &'a [Operation],
-    /// Epsilon that it plans for; `None` in mode `none`.
+    /// The planned epsilon. `None` in mode `none`.
     pub epsilon: Option<f64>,
     /// Secure rounds.
     pub rounds: u32,
-    /// Epsilon of the last 365 days with this job, by the dataset's account; `None` for one that has its part already.
-    /// Asked only where the policy names a bound.
+    /// Returns the account's epsilon over the last 365 days including this job, or `None` if the job is already
+    /// accounted for. Called only if the policy sets a yearly bound.
     pub year: &'a dyn Fn() -> Option<f64>,
-    /// The highest time that this node has seen; `None` if it does not know the time, and then nothing
-    /// that ends is valid.
+    /// The latest time that this node has observed. If it is `None`, nothing with an expiry time is valid.
     pub now: Option<OffsetDateTime>,
-    /// The dataset's present version, or why it cannot be read. Asked only where an approval depends on it.
+    /// Returns the dataset's current version. Called only if an approval depends on it.
     pub dataset_version: &'a dyn Fn() -> Result<String, VersionError>,
     /// The dataset's card.
     pub card: &'a dyn Fn() -> CardFound,
-    /// Epsilon that all jobs of the job's study or project, by its key in the book, would have committed on the dataset's
-    /// account with this one; `None` for one that has its part already. Asked only about those that are known.
+    /// Given the ledger key of a study or project, returns its committed epsilon including this job, or `None` if the
+    /// job is already accounted for. Called only for known studies and projects.
     pub of_study: &'a dyn Fn(&str) -> Option<f64>,
 }
 
-/// Whether a job may run.
+/// Whether a job may run. Each string is an explanation for the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// Yes.
+    /// The job may run.
     Granted(Grounds),
-    /// Somebody has yet to approve it; why, in words for the operator.
+    /// The job needs approval.
     Waits(String),
-    /// It is approved, and the dataset cannot be read now; why, in words for the operator. Nobody has to decide.
+    /// The job is approved, but its dataset is currently unreadable. No decision is needed.
     Unreadable(String),
-    /// Somebody has said no; who and why, in words for the operator.
+    /// The job was denied, or its approval was revoked.
     Refused(String),
-    /// The dataset's terms exclude what the job's study is for; which of them, in words for the operator.
+    /// The dataset's terms of use exclude the purpose of the job's study.
     Excluded(String),
-    /// The job names a study that is not known here or does not cover it; why, in words for the operator.
+    /// The job's study is unknown or does not cover it.
     NotCovered(String),
-    /// The job names a project that this agency is not in, or that does not cover it; why, in words for the operator.
+    /// This agency has not joined the job's project, or the project does not cover the job.
     Outside(String),
-    /// It reads a column that is not for it, and others hear that this one is missing; which, in words for the operator.
+    /// The job reads a column that is hidden from it. Other parties are told that the column is missing.
     Concealed(String),
 }
 
-/// Why a job may run.
+/// The basis on which a job may run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Grounds {
     /// The policy asks for no approval.
     Policy,
     /// The policy's automatic bounds cover it.
     Automatic,
-    /// A steward has approved it, or as many as the policy wants.
+    /// The required number of stewards approved the job.
     Steward {
-        /// Who, in words.
+        /// The approvers' names, formatted for display.
         name: String,
-        /// Until when, RFC 3339.
+        /// Expiry time, in RFC 3339 format.
         expires: String,
-        /// For which version of the dataset.
+        /// The approved version of the dataset.
         dataset_version: String,
     },
-    /// A steward has approved the study that it names, or as many as the policy wants.
+    /// The required number of stewards approved the job's study.
     Study {
-        /// Who, in words.
+        /// The approvers' names, formatted for display.
         name: String,
         /// The study's hash, hex.
         study: String,
-        /// Until when, RFC 3339.
+        /// Expiry time, in RFC 3339 format.
         expires: String,
-        /// For which version of the dataset; `None`: for every one.
+        /// The approved version of the dataset, or `None` for all versions.
         dataset_version: Option<String>,
-        /// Whether it covers jobs that bring a network of their own.
+        /// Whether the approval covers jobs with a custom network.
         own_networks: bool,
     },
 }
 
 impl Grounds {
-    /// Whether there are bounds that somebody has set, and nobody has looked at the job itself.
+    /// Returns whether the job runs within pre-approved bounds, without a review of the job itself.
     pub fn is_unseen(&self) -> bool {
         matches!(self, Self::Automatic | Self::Study { .. })
     }
 
-    /// Who has approved one version of the dataset alone, and this version.
+    /// Returns the approvers and the dataset version, if the approval is limited to one version.
     pub fn approved_version(&self) -> Option<(&str, &str)> {
         match self {
             Self::Steward { name, dataset_version, .. }
@@ -117,7 +117,7 @@ impl Grounds {
 impl std::fmt::Display for Grounds {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Policy => f.write_str("the policy asks for no approval"),
+            Self::Policy => f.write_str("the policy requires no approval"),
             Self::Automatic => f.write_str("within the automatic bounds of the policy"),
             Self::Steward { name, expires, .. } => {
                 write!(f, "approved by {name} until {expires}")
@@ -125,14 +125,15 @@ impl std::fmt::Display for Grounds {
             Self::Study { name, study, expires, own_networks, .. } => {
                 let short = study.get(..12).unwrap_or(study);
                 write!(f, "its study {short} is approved by {name} until {expires}")?;
-                f.write_str(if *own_networks { ", with networks that its jobs bring" } else { "" })
+                f.write_str(if *own_networks { ", including its jobs' custom networks" } else { "" })
             }
         }
     }
 }
 
 impl Case<'_> {
-    /// The job, as somebody can approve it by itself. `hidden` are the columns of it that its dataset's card hides.
+    /// Returns the job as the subject of an individual approval. `hidden` lists its columns that the dataset card
+    /// hides.
     pub(super) fn subject(&self, hidden: Vec<String>) -> Subject<'_> {
         Subject {
             agency: self.agency,
@@ -145,10 +146,10 @@ impl Case<'_> {
         }
     }
 
-    /// Whether an approval of the job holds, whoever else has to give one.
+    /// Validates one approval of the job, regardless of whether more are required.
     ///
     /// # Errors
-    /// The first point in which it does not.
+    /// Returns the first check that fails.
     pub fn check(
         &self,
         policy: &Policy,
@@ -158,12 +159,12 @@ impl Case<'_> {
         self.subject(self.hidden(policy, consent)).check(&policy.approval, consent, approval)
     }
 
-    /// Who has approved the job.
+    /// Summarises the job's approvals.
     pub fn approvals(&self, policy: &Policy, consent: &Consent) -> Vec<Given> {
         self.subject(self.hidden(policy, consent)).given(&policy.approval, consent)
     }
 
-    /// The dataset's card, with what follows from it for columns that the mapping makes.
+    /// Returns the dataset card, extended to hide columns that the mapping derives from hidden ones.
     fn card_for(&self, consent: &Consent) -> CardFound {
         with_made((self.card)(), consent.made.get(&self.spec.dataset))
     }
@@ -175,20 +176,20 @@ impl Case<'_> {
     }
 }
 
-/// Judges a job.
+/// Decides whether a job may run.
 pub fn judge(policy: &Policy, consent: &Consent, case: &Case<'_>) -> Verdict {
     let mut why = None;
-    // For good, whoever says yes later: what ran has ended, or will once this node hears of it.
+    // A refusal overrides later approvals: the job has ended, or ends as soon as the daemon sees the refusal.
     if let Some(no) = consent.refusal(case.job) {
         return Verdict::Refused(no);
     }
-    // Whatever else allows it, and whoever approves it.
+    // The project's restrictions apply regardless of any approval.
     if let Err(verdict) = projects::admit(&policy.approval, consent, case) {
         return verdict;
     }
     let (card, asks) = (case.card_for(consent), case.spec.query.is_some());
     let columns = Columns { policy, spec: case.spec, card: &card };
-    // Whoever approves it: an answer is nothing but what the columns hold.
+    // No approval lets a query read a hidden column, because the answer directly reveals its contents.
     if let Some(hidden) = columns.hidden().filter(|_| asks && card.is_ok()) {
         return Verdict::Concealed(hidden);
     }
@@ -200,7 +201,7 @@ pub fn judge(policy: &Policy, consent: &Consent, case: &Case<'_>) -> Verdict {
     if !rules.required && by_policy {
         match columns.hidden() {
             None => return Verdict::Granted(Grounds::Policy),
-            // Somebody may approve that very job, if there is anybody who can.
+            // A steward, if there is one, may still approve this specific job.
             Some(hidden) if subject.has_stewards(rules, consent) => {
                 let waits = subject.nobody_yet(rules, consent);
                 why = Some(Verdict::Waits(format!("{waits}; {hidden}")));
@@ -236,7 +237,7 @@ pub fn judge(policy: &Policy, consent: &Consent, case: &Case<'_>) -> Verdict {
         if let Some(unshown) = columns.need_a_look() {
             let waits = subject.nobody_yet(rules, consent);
             return why.unwrap_or_else(|| match asks {
-                // Whoever is honest knows no such column.
+                // An honest researcher would not know of such a column.
                 true => Verdict::Concealed(unshown),
                 false => Verdict::Waits(format!("{waits}; {unshown}")),
             });
@@ -247,7 +248,7 @@ pub fn judge(policy: &Policy, consent: &Consent, case: &Case<'_>) -> Verdict {
         };
         let waits = subject.nobody_yet(rules, consent);
         why = why.or(Some(Verdict::Waits(format!(
-            "{waits}; with this job {} would spend more than epsilon {most} a year, up to which nobody is asked",
+            "{waits}; with this job {} would spend more than epsilon {most} a year, the limit for automatic approval",
             case.spec.dataset
         ))));
     }

@@ -1,4 +1,4 @@
-//! Approvals that hold, and each way in which one does not.
+//! Tests of valid approvals, and of each way in which an approval can be invalid.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ struct Scene {
     now: Option<OffsetDateTime>,
     year: Option<f64>,
     version: Result<String, String>,
-    /// `None`: it shows all that the job reads.
+    /// `None` stands for a card that shows every column that the job reads.
     card: Option<CardFound>,
 }
 
@@ -51,7 +51,7 @@ fn scene() -> Scene {
     }
 }
 
-/// What Jane signs about the job `j` on version `v1`.
+/// Returns the test steward's approval of job `j` on dataset version `v1`.
 fn approval() -> Approval {
     let times = ("2026-03-01T11:00:00Z", "2026-03-08T11:00:00Z");
     Approval::new(("a", "j"), ("d", "v1"), JANE, times)
@@ -87,7 +87,7 @@ impl Scene {
         self.of("j", 1.0)
     }
 
-    /// Why it waits.
+    /// Returns the reason why the job is waiting.
     fn waits(&self) -> String {
         match self.verdict() {
             Verdict::Waits(why) => why,
@@ -119,7 +119,7 @@ fn nobodys_word_is_no_word() {
 #[test]
 fn an_approved_job_under_other_parameters_is_another_job() {
     let scene = granted();
-    // The aggregator shows the same approval's job with one number changed: another hash.
+    // Changing one number in the approved job changes its hash, so the approval does not apply.
     assert!(matches!(scene.of("k", 1.0), Verdict::Waits(_)));
 }
 
@@ -130,7 +130,7 @@ fn an_approval_of_another_job_agency_dataset_or_version_is_refused() {
         (|a| a.job = "k".into(), "for job k, not for j"),
         (|a| a.agency = "b".into(), "for agency b, not for a"),
         (|a| a.dataset = "e".into(), "for dataset e, not for d"),
-        (|a| a.dataset_version = "v0".into(), "it was version v0, it is version v1"),
+        (|a| a.dataset_version = "v0".into(), "it was version v0, and is now version v1"),
     ];
     for (change, words) in change {
         let (mut scene, mut other) = (scene(), approval());
@@ -171,13 +171,13 @@ fn a_tampered_statement_or_a_foreign_signature_is_refused() {
 #[test]
 fn a_steward_who_is_unknown_removed_or_not_named_for_the_dataset_approves_nothing() {
     let mut scene = scene();
-    // Joe may approve by the policy, and is not registered: nobody can sign as Joe.
+    // The policy lets Joe approve, but he has no registered key, so no signature is valid for him.
     let mut joe = approval();
     joe.steward = "joe".into();
     let signed = joe.sign(&scene.jane).unwrap();
     scene.approve(signed);
     assert!(scene.waits().contains("joe, who is not registered"), "{}", scene.waits());
-    // Registered with a key of his own, Jane's signature is still not his.
+    // Once Joe has his own key, Jane's signature is still invalid for him.
     let key = Identity::generate().unwrap();
     scene.consent.stewards.insert("joe".into(), key.verifying_key());
     assert!(scene.waits().contains("registered key of joe"), "{}", scene.waits());
@@ -196,7 +196,7 @@ fn an_approval_ends_and_has_a_longest_span() {
     assert!(matches!(scene.verdict(), Verdict::Granted(_)));
     scene.now = parse_time("2026-03-08T11:00:00Z");
     assert!(scene.waits().contains("expired at 2026-03-08T11:00:00Z"), "{}", scene.waits());
-    // A node that does not know the time believes nothing that ends.
+    // Without a clock, the node accepts no approval that can expire.
     scene.now = None;
     assert!(scene.waits().contains("does not know the time"), "{}", scene.waits());
     scene.now = parse_time("2026-03-01T10:00:00Z");
@@ -211,7 +211,7 @@ fn nothing_runs_and_nobody_decides_while_an_approved_dataset_cannot_be_read() {
     let mut scene = granted();
     scene.version = Err("/srv/d.csv: no such file".into());
     let Verdict::Unreadable(why) = scene.verdict() else { panic!("{:?}", scene.verdict()) };
-    assert!(why.contains("/srv/d.csv: no such file. Bring it back"), "{why}");
+    assert!(why.contains("/srv/d.csv: no such file. Restore it"), "{why}");
     scene.now = parse_time("2026-03-08T11:00:00Z");
     assert!(scene.waits().contains("expired"), "{}", scene.waits());
 }
@@ -245,7 +245,7 @@ fn automatic() -> Automatic {
     }
 }
 
-/// Else whoever asks often enough leaves nothing for the jobs that a steward approves.
+/// Otherwise repeated automatic jobs could leave no budget for the jobs that a steward approves.
 #[test]
 fn a_steward_is_asked_again_when_a_year_has_had_its_automatic_part() {
     let mut scene = scene();
@@ -280,7 +280,7 @@ fn nobody_is_asked_only_within_every_automatic_bound() {
     }
 }
 
-/// Policies from before there were questions, and comparisons of groups, name no operations there.
+/// Policies that predate queries and fairness rounds list no operations in their automatic bounds.
 #[test]
 fn what_came_later_passes_without_asking_only_where_it_is_named() {
     let mut scene = scene();
@@ -298,7 +298,7 @@ fn what_came_later_passes_without_asking_only_where_it_is_named() {
     }
 }
 
-/// Whoever set the bounds had not seen a network that comes later.
+/// The author of the automatic bounds has not seen a network that is supplied later.
 #[test]
 fn a_network_that_a_job_brings_passes_without_asking_only_if_it_is_listed() {
     let text =
@@ -314,7 +314,7 @@ fn a_network_that_a_job_brings_passes_without_asking_only_if_it_is_listed() {
     assert!(matches!(scene.verdict(), Verdict::Waits(_)));
 }
 
-/// Columns that single one record out make the sum that record's, whatever the network.
+/// Columns that single out one record make the sum reveal that record, whatever the network.
 #[test]
 fn numbers_that_are_learned_without_noise_never_pass_unseen() {
     let text = r#"
@@ -347,13 +347,14 @@ fn numbers_that_are_learned_without_noise_never_pass_unseen() {
     assert!(scene.waits().contains("study show"), "{}", scene.waits());
     scene.spec.privacy.mode = PrivacyMode::Record;
     assert_eq!(scene.verdict(), Verdict::Granted(Grounds::Automatic));
-    // Nor do classes: the sign of a gradient is that of the only record behind it.
+    // The same holds for classification: the sign of a gradient reveals the only record that contributes to it.
     scene.spec = JobSpec::from_toml(JOB).unwrap();
     scene.spec.privacy.mode = PrivacyMode::None;
-    assert!(scene.waits().contains("the labels of single records"), "{}", scene.waits());
+    assert!(scene.waits().contains("the labels of individual records"), "{}", scene.waits());
 }
 
-/// A job that passes by the policy's bounds, by its study or because nobody is asked, and reads what the card does not show.
+/// Covers jobs that read a column missing from the card and that pass by automatic bounds, by a study, or because no
+/// approval is required.
 #[test]
 fn nobody_but_a_steward_who_has_seen_the_job_gives_it_a_column_that_the_card_does_not_show() {
     let mut scene = scene();
@@ -377,7 +378,7 @@ fn nobody_but_a_steward_who_has_seen_the_job_gives_it_a_column_that_the_card_doe
         let damaged = [("d".to_owned(), "no card".to_owned())].into();
         scene.card = Some(studies::card_of(&damaged, "d"));
         assert!(scene.waits().contains("the card of d cannot be read"), "{}", scene.waits());
-        // Where nobody can be asked, others hear that a hidden one is missing.
+        // If the policy requires no approval, a hidden column is reported to other parties as missing.
         scene.rules.required = false;
         scene.card = card(column, true);
         assert!(scene.waits().contains(&words), "{}", scene.waits());
@@ -391,7 +392,7 @@ fn nobody_but_a_steward_who_has_seen_the_job_gives_it_a_column_that_the_card_doe
             seen.rules.required = required;
             seen.card = card(column, true);
             assert!(matches!(seen.verdict(), Verdict::Granted(Grounds::Steward { .. })));
-            // What was hidden after the approval it does not cover.
+            // An approval does not cover columns that were hidden after it was given.
             for (hidden, covers) in [(vec![], false), (vec![column.to_owned()], true)] {
                 let known = Approval { hidden: Some(hidden), ..approval() };
                 let signed = known.sign(&seen.jane).unwrap();
@@ -406,7 +407,7 @@ fn nobody_but_a_steward_who_has_seen_the_job_gives_it_a_column_that_the_card_doe
     }
 }
 
-/// Else the mapping, which serves others than the card, would show it.
+/// Otherwise the mapping, which has a different audience from the card, would expose the column.
 #[test]
 fn what_a_mapping_makes_of_a_hidden_column_is_hidden() {
     let mut scene = scene();
@@ -419,13 +420,13 @@ fn what_a_mapping_makes_of_a_hidden_column_is_hidden() {
     let made = BTreeMap::from([("x".to_owned(), vec!["bonus".to_owned(), "salary".to_owned()])]);
     scene.consent.made.insert("d".into(), made);
     assert!(matches!(scene.verdict(), Verdict::Concealed(why) if why.contains("it reads x")));
-    // The card may say that it is for others all the same.
+    // The dataset card may still make the column available explicitly.
     card.columns.insert("x".into(), x);
     scene.card = Some(Ok(Some(card)));
     assert_eq!(scene.verdict(), Verdict::Granted(Grounds::Policy));
 }
 
-/// Their names would stand in the papers of a model that anybody may get.
+/// The agencies' names would appear in the documents of a model that may be distributed to anyone.
 #[test]
 fn no_bounds_let_a_job_name_the_agency() {
     let mut scene = scene();
@@ -433,9 +434,9 @@ fn no_bounds_let_a_job_name_the_agency() {
     let card = CardSpec { name_agencies: true, ..CardSpec::default() };
     scene.spec.card = Some(card);
     assert!(scene.waits().contains("name this agency"), "{}", scene.waits());
-    // Nor speak for it to whoever gets the model.
+    // Nor may a job add unreviewed text to the model card.
     scene.spec.card = Some(CardSpec { limits: Some("none known".into()), ..CardSpec::default() });
-    assert!(scene.waits().contains("in words that nobody here has read"), "{}", scene.waits());
+    assert!(scene.waits().contains("unreviewed text that speaks for this agency"), "{}", scene.waits());
     scene.spec.card = Some(CardSpec::default());
     assert_eq!(scene.verdict(), Verdict::Granted(Grounds::Automatic));
 }
@@ -491,26 +492,26 @@ fn two_people_are_two_and_both_have_to_go_on_wanting_it() {
     assert_eq!(grounds(&scene), "approved by jane and joe until 2026-03-02T00:00:00Z");
     scene.now = parse_time("2026-03-02T00:00:00Z");
     let waits = scene.waits();
-    assert!(waits.starts_with("approved by jane, and the policy wants 2 people: waits for joe"));
+    assert!(waits.starts_with("approved by jane, and the policy requires 2 people: waits for joe"));
     assert!(waits.contains("the approval by joe expired"), "{waits}");
 
     let mut alone = granted();
     alone.rules.people = 2;
     assert!(alone.waits().contains("waits for joe"), "{}", alone.waits());
-    // Jane under another name is Jane.
+    // Jane's key under another name still counts as one person.
     alone.consent.stewards.insert("joe".into(), alone.jane.verifying_key());
     let signed = Approval { steward: "joe".into(), ..approval() }.sign(&alone.jane).unwrap();
     alone.approve(signed);
-    assert!(alone.waits().contains("the policy wants 2 people"), "{}", alone.waits());
+    assert!(alone.waits().contains("the policy requires 2 people"), "{}", alone.waits());
 
-    // One says no, and that is what the agency says.
+    // One steward's refusal decides for the agency.
     let mut scene = both(2, "2026-03-02T00:00:00Z");
     let (by, at, reason) = ("joe".to_owned(), NOW.to_owned(), "a person withdrew".to_owned());
     scene.consent.decide("j", Decision::Revoked { by, at, reason, message: None });
     assert!(matches!(scene.verdict(), Verdict::Refused(_)));
 }
 
-/// The node may have been stopped between the two, with the job in progress.
+/// The node may have been stopped between the refusal and the approval, with the job in progress.
 #[test]
 fn a_job_that_was_refused_is_over_whoever_approves_it_later() {
     for required in [true, false] {
@@ -541,7 +542,7 @@ fn a_passkey_approves_under_the_same_rules_as_a_key_file() {
         statement: signed.statement.replace("v1", "v2"),
         ..signed.clone()
     });
-    assert!(scene.waits().contains("another request"), "{}", scene.waits());
+    assert!(scene.waits().contains("a different request"), "{}", scene.waits());
 
     // Two names for one passkey are one person, and so are one person's key file and passkey.
     (scene.version, scene.rules.people) = (Ok("v1".into()), 2);
@@ -551,7 +552,7 @@ fn a_passkey_approves_under_the_same_rules_as_a_key_file() {
     let by_joe = Approval { steward: "joe".into(), ..approval() };
     scene.consent.passkeys.insert("joe".into(), jane.passkey.clone());
     scene.approve(jane.approve(&by_joe));
-    assert!(scene.waits().contains("wants 2 people"));
+    assert!(scene.waits().contains("requires 2 people"));
     let joe = Authenticator::new(ORIGIN);
     scene.consent.passkeys.insert("joe".into(), joe.passkey.clone());
     scene.approve(joe.approve(&by_joe));

@@ -57,10 +57,10 @@ pub enum PasskeyError {
     #[error("the passkey has no valid ES256, Ed25519 or RS256 key")]
     Key,
     /// It answers another challenge, or belongs to the other ceremony.
-    #[error("the passkey has answered another request")]
+    #[error("the passkey's response belongs to a different request")]
     Challenge,
     /// The origin or the relying party ID is another, or the page was in a frame.
-    #[error("the passkey was used on another site than the desk for which it was made")]
+    #[error("the passkey was used on a site other than the desk for which it was created")]
     Origin,
     /// The flag for user presence or user verification is missing.
     #[error("the authenticator has not verified the person by PIN, fingerprint or face")]
@@ -83,11 +83,11 @@ struct ClientData {
 }
 
 impl Passkey {
-    /// Checks a passkey that a browser has just created for `challenge`. No attestation is asked for, so this shows only
-    /// that it can be used. Whose it is, the node's operator learns from its fingerprint.
+    /// Checks a passkey that a browser has just created for `challenge`. No attestation is requested, so this proves
+    /// only that the passkey is usable. The node's operator identifies its owner by the fingerprint.
     ///
     /// # Errors
-    /// The first point in which it is unfit.
+    /// The first check that fails.
     pub fn check_creation(
         &self,
         challenge: &[u8; 32],
@@ -98,10 +98,11 @@ impl Passkey {
         self.check_data("webauthn.create", challenge, data).map(drop)
     }
 
-    /// Verifies that this passkey has signed `challenge` on its own site, after verifying the person. `signature` is hex.
+    /// Verifies that this passkey has signed `challenge` on its own site, after verifying the person. `signature` is
+    /// hex.
     ///
     /// # Errors
-    /// The first point in which it has not.
+    /// The first check that fails.
     pub fn verify(
         &self,
         challenge: &[u8; 32],

@@ -1,7 +1,8 @@
-//! How a study stands at this agency, and whether it covers a job that names it. Also what a dataset's terms mean for a
-//! job without one.
+//! Decides the status of a study at this agency and whether it covers a job. Also applies a dataset's terms of use to
+//! jobs without a study.
 //!
-//! Pure, as [`judge`](super::judge::judge) is, which asks here. What the codes of terms mean is `tributary_job`'s to say.
+//! These functions are pure, like their caller [`judge`](super::judge::judge). `tributary_job` defines the meaning of
+//! the terms' codes.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +18,10 @@ use super::validity::{ANY_VERSION, Kind, Lapse, Subject};
 use super::{Consent, projects, reader};
 use crate::policy::{self, Policy, TermsRule};
 
-/// A dataset's terms, as its card says them; `None` without a card.
+/// The terms of use on a dataset's card, or `None` if it has no card.
 pub type CardTerms = Result<Option<Terms>, UnreadableCard>;
 
-/// A study, with what its standing depends on.
+/// A study, with the facts on which its status depends.
 pub struct StudyCase<'a> {
     /// This agency.
     pub agency: &'a str,
@@ -34,7 +35,7 @@ pub struct StudyCase<'a> {
     pub now: Option<OffsetDateTime>,
     /// As [`Case::dataset_version`].
     pub dataset_version: &'a dyn Fn() -> Result<String, VersionError>,
-    /// Whether only approvals count that cover networks which its jobs bring.
+    /// Whether to count only approvals that cover custom networks.
     pub with_networks: bool,
 }
 
@@ -64,44 +65,44 @@ impl StudyCase<'_> {
         self.subject().check(policy, consent, approval)
     }
 
-    /// Who has approved the study.
+    /// Summarises the study's approvals.
     pub fn approvals(&self, policy: &policy::Approval, consent: &Consent) -> Vec<Given> {
         self.subject().given(policy, consent)
     }
 }
 
-/// How a study stands. Words are for the operator.
+/// The status of a study. Each string is an explanation for the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Standing {
-    /// Its jobs may run.
+    /// The study's jobs may run.
     Approved {
-        /// Who has approved it, or that the policy asks nobody.
+        /// The stewards' approval, or the policy if it requires none.
         grounds: Grounds,
-        /// Until when: the end of the approval or of the study.
+        /// The expiry of the approval or the end of the study, whichever is earlier.
         until: OffsetDateTime,
     },
-    /// Somebody has yet to approve it; why.
+    /// The study needs approval.
     Waits(String),
-    /// It is approved, and its dataset cannot be read now: its jobs wait for that, and nobody has to decide.
+    /// The study is approved, but its jobs wait until the dataset is readable. No decision is needed.
     Unreadable {
         /// Why it cannot be read.
         why: String,
-        /// As of one that is approved.
+        /// The expiry time, as for `Approved`.
         until: OffsetDateTime,
     },
-    /// Somebody has said no; who and why.
+    /// The study was denied, or its approval was revoked.
     Refused(String),
-    /// The dataset's terms exclude its purpose; which of them.
+    /// The dataset's terms of use exclude the study's purpose.
     Excluded(String),
-    /// Its last day is over.
+    /// The study's last day has passed.
     Over(String),
 }
 
-/// What study and terms say to a job that they do not refuse.
+/// The ways in which a job may be authorised when neither its study nor the terms of use refuse it.
 pub(super) struct Access {
     /// Whether the policy alone may let the job pass.
     pub(super) by_policy: bool,
-    /// On which grounds a steward's approval of the study lets it pass, or what it waits for.
+    /// The basis on which the study's approval authorises the job, or the verdict with which the job waits.
     pub(super) by_steward: Option<Result<Grounds, Verdict>>,
 }
 
@@ -127,7 +128,7 @@ pub fn end_of(study: &Study) -> Option<OffsetDateTime> {
     parse_time(&format!("{}T00:00:00Z", study.until))?.checked_add(Duration::DAY)
 }
 
-/// How a study stands.
+/// Determines the status of a study.
 pub fn standing(policy: &policy::Approval, consent: &Consent, case: &StudyCase<'_>) -> Standing {
     let study = case.study;
     if let Some(no) = consent.refused(case.hash) {
@@ -136,7 +137,7 @@ pub fn standing(policy: &policy::Approval, consent: &Consent, case: &StudyCase<'
     let Some(end) = end_of(study).filter(|end| case.now.is_some_and(|now| now < *end)) else {
         return Standing::Over(format!("its last day was {}", study.until));
     };
-    // Terms are held against what is done in a project, and not against the project.
+    // Terms of use apply to the work within a project, not to its charter.
     let fit = if study.charter { Fit::Fits } else { fits(case.terms, study) };
     if let Fit::Excluded(codes) = &fit {
         let codes = codes.join("; ");
@@ -145,7 +146,7 @@ pub fn standing(policy: &policy::Approval, consent: &Consent, case: &StudyCase<'
     if let Some(standing) = projects::against(policy, consent, case) {
         return standing;
     }
-    // A demand for projects would be worth nothing if the node joined each by itself.
+    // Requiring projects would be pointless if the node joined each one automatically.
     let asks_nobody = !(policy.required || study.charter && policy.project_required);
     let was_refused = consent.refusal(case.hash).is_some();
     let until = |expires: &str| parse_time(expires).map_or(end, |expires| expires.min(end));
@@ -160,7 +161,7 @@ pub fn standing(policy: &policy::Approval, consent: &Consent, case: &StudyCase<'
                 own_networks,
             },
         },
-        // Nobody is asked about its jobs either.
+        // The study's jobs need no approval either.
         Err(_) if asks_nobody && fit == Fit::Fits && !was_refused => {
             Standing::Approved { grounds: Grounds::Policy, until: end }
         }
@@ -171,10 +172,10 @@ pub fn standing(policy: &policy::Approval, consent: &Consent, case: &StudyCase<'
     }
 }
 
-/// What the study that a job names, or the terms of its dataset, say to it.
+/// Checks a job against its study or, if it has none, against the dataset's terms of use.
 ///
 /// # Errors
-/// The verdict, if they refuse it whatever the policy says and whoever approves it.
+/// Returns the verdict if the job is refused regardless of the policy and of its own approvals.
 pub(super) fn access(
     policy: &Policy,
     consent: &Consent,
@@ -196,7 +197,7 @@ pub(super) fn access(
     };
     let short = hash.get(..12).unwrap_or(hash);
     let study = consent.studies.get(hash).ok_or_else(|| {
-        let why = "is not known here: the aggregator has not offered it, or it is long over";
+        let why = "is not known here: the aggregator has not offered it, or it ended long ago";
         Verdict::NotCovered(format!("the job's study {short} {why}"))
     })?;
     let not_covered =
@@ -206,10 +207,10 @@ pub(super) fn access(
     }
     if let Some(project) = &study.project {
         if study.charter {
-            return not_covered(format!("is the project {project}, and no study"));
+            return not_covered(format!("is the project {project}, not a study"));
         }
         if case.spec.project != study.project {
-            return not_covered(format!("is for jobs of the project {project} alone"));
+            return not_covered(format!("is only for jobs of the project {project}"));
         }
     }
     let (now, dataset_version) = (case.now, case.dataset_version);
@@ -218,7 +219,7 @@ pub(super) fn access(
         let of = StudyCase { agency, hash, study, terms, now, dataset_version, with_networks };
         standing(&policy.approval, consent, &of)
     };
-    // Somebody may have approved it with such networks, and somebody else, for longer, without them.
+    // One steward may have approved the study with custom networks, and another for longer without them.
     let networks = case.spec.model.family().own_network().map(|_| of(true));
     let stands = networks.filter(|stands| matches!(stands, Standing::Approved { .. }));
     let by_steward = match stands.unwrap_or_else(|| of(false)) {
@@ -249,24 +250,24 @@ pub(super) fn access(
         return not_covered(format!("does not cover {}", kind.name()));
     }
     if !case.spec.privacy.mode.is_private() {
-        let why = "has a limit in epsilon, and a job without differential privacy keeps to none";
+        let why = "has an epsilon limit, which a job without differential privacy cannot meet";
         return not_covered(why.to_owned());
     }
     let committed = (case.of_study)(hash);
     if let Some(committed) = committed.filter(|committed| *committed > study.epsilon) {
         return not_covered(format!(
-            "may take epsilon {} of the budget of {dataset}; with this job it would come to {committed:.3}",
+            "may spend epsilon {} of the budget of {dataset}; with this job it would come to {committed:.3}",
             study.epsilon
         ));
     }
-    // Against somebody's refusal of the study stand approvals alone.
+    // Only explicit approvals can override a refusal of the study.
     let is_refused = by_steward.is_err() && consent.refusal(hash).is_some();
     let by_policy =
         !is_refused && fits(&terms, study) == Fit::Fits && columns.beside(study).is_none();
     Ok(Access { by_policy, by_steward: Some(by_steward) })
 }
 
-/// How a study fits. Terms that cannot be read are for a person.
+/// Evaluates a study against the terms of use. Unreadable terms require a steward's review.
 fn fits(terms: &CardTerms, study: &Study) -> Fit {
     match terms {
         Ok(Some(terms)) => fit(terms, study),
@@ -275,7 +276,8 @@ fn fits(terms: &CardTerms, study: &Study) -> Fit {
     }
 }
 
-/// Why a job without a study needs a steward by the terms of its dataset; `None` if they restrict nothing.
+/// Returns the reason why the terms of use require a steward to approve a job without a study, or `None` if they impose
+/// no restriction.
 fn restricted(terms: &CardTerms, dataset: &str) -> Option<String> {
     let terms = match terms {
         Ok(terms) => terms.as_ref()?,
@@ -285,8 +287,8 @@ fn restricted(terms: &CardTerms, dataset: &str) -> Option<String> {
     let words = terms.words();
     (!free).then(|| {
         format!(
-            "{dataset} may be used on these terms alone: {words}. Whoever asks can name a study that fits them; or \
-             approve this very job by hand"
+            "{dataset} may be used only on these terms: {words}. The researcher can name a study that fits them, or \
+             a data steward can approve this job individually"
         )
     })
 }

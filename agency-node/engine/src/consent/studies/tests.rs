@@ -1,4 +1,4 @@
-//! Which jobs run under a study, and which without one: each point in which the two can differ.
+//! Tests which jobs may run with and without a study, for each way in which the two cases differ.
 
 use tributary_job::card::CardSpec;
 use tributary_job::catalogue::Asked;
@@ -40,7 +40,7 @@ fn terms(permission: &str, modifiers: &[&str]) -> CardTerms {
     Ok(Some(Terms { permission: permission.to_owned(), modifiers }))
 }
 
-/// A job that names a study, which nobody has decided about, at an agency that asks its steward.
+/// Returns a job whose study is undecided, at an agency that requires a steward's approval.
 fn scene() -> Scene {
     let jane = Identity::generate().unwrap();
     let stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
@@ -66,7 +66,7 @@ fn scene() -> Scene {
 }
 
 impl Scene {
-    /// Jane approves something, whatever it is, for this version of a dataset.
+    /// Approves the job or study with this hash for one version of a dataset.
     fn approve(&mut self, hash: &str, (dataset, version): (&str, &str)) {
         let times = ("2026-03-01T11:00:00Z", "2026-04-01T00:00:00Z");
         let approval = Approval::new(("a", hash), (dataset, version), "jane", times);
@@ -81,7 +81,7 @@ impl Scene {
         scene
     }
 
-    /// The policy asks nobody.
+    /// Returns a scene whose policy requires no approval.
     fn unasked() -> Self {
         let mut scene = scene();
         scene.policy.approval = Rules::not_required();
@@ -112,7 +112,7 @@ impl Scene {
         Ok(terms.map(|terms| DatasetCard { terms, ..card }))
     }
 
-    /// How the study stands by itself.
+    /// Returns the status of the study itself.
     fn standing(&self) -> Standing {
         let case = StudyCase {
             agency: "a",
@@ -146,7 +146,7 @@ impl Scene {
     }
 }
 
-/// A change of the scene, the verdict's word then, and a part of its reason.
+/// A change to the fixture, the expected verdict, and a substring of its reason.
 type Expected = (fn(&mut Scene), &'static str, &'static str);
 
 #[test]
@@ -158,7 +158,7 @@ fn an_approved_study_covers_its_own_jobs_alone() {
         (|s| s.spec.dataset = "e".into(), "not covered", "about the dataset d, not e"),
         (|s| study_of(s).operations.truncate(1), "not covered", "does not cover training"),
         (|s| s.spec.privacy.mode = PrivacyMode::None, "not covered", "without differential"),
-        (|s| s.committed = Some(1.001), "not covered", "may take epsilon 1 of the budget of d"),
+        (|s| s.committed = Some(1.001), "not covered", "may spend epsilon 1 of the budget of d"),
         (|s| s.committed = None, "granted", "jane"),
         (|s| study_of(s).until = "2026-02-28".into(), "not covered", "last day was 2026-02-28"),
         (|s| study_of(s).commercial = true, "excluded", "NCU: no commercial use"),
@@ -171,7 +171,7 @@ fn an_approved_study_covers_its_own_jobs_alone() {
     }
 }
 
-/// Whoever approved the study has not seen it.
+/// The steward who approved the study has not seen the network.
 #[test]
 fn a_job_that_brings_a_network_waits_unless_the_approval_of_its_study_covers_those() {
     let text =
@@ -179,23 +179,23 @@ fn a_job_that_brings_a_network_waits_unless_the_approval_of_its_study_covers_tho
     let (dataset, study) = ("d".to_owned(), Some(STUDY.to_owned()));
     let spec = JobSpec { dataset, study, ..JobSpec::from_toml(text).unwrap() };
     let mut scene = Scene { spec: spec.clone(), ..Scene::approved() };
-    scene.expect("waits", "waits for jane: `agency-node study show j`; the job brings");
+    scene.expect("waits", "waits for jane: `agency-node study show j`; the job uses");
     scene.approve("j", ("d", "v1"));
     scene.expect("granted", "approved by jane");
-    // As without a study, where the policy asks nobody.
-    Scene { spec, ..Scene::unasked() }.expect("granted", "asks for no approval");
+    // The same as without a study, if the policy requires no approval.
+    Scene { spec, ..Scene::unasked() }.expect("granted", "requires no approval");
 
     scene.consent.approvals.remove("j");
     let approval = scene.consent.approvals_of(STUDY).next().unwrap().clone();
     assert!(!approval.statement.contains("own_networks"), "earlier software cannot read it");
-    // Somebody else has approved it with them, and not for as long.
+    // A second steward has also approved, with an earlier expiry.
     let joe = Identity::generate().unwrap();
     scene.consent.stewards.insert("joe".into(), joe.verifying_key());
     scene.policy.approval.stewards.insert("joe".into(), vec!["d".to_owned()]);
     let (steward, expires) = ("joe".to_owned(), "2026-03-02T00:00:00Z".to_owned());
     let covers = Approval { own_networks: true, steward, expires, ..approval.read().unwrap() };
     scene.consent.decide(STUDY, Decision::Approved { approval: covers.sign(&joe).unwrap() });
-    scene.expect("granted", "with networks that its jobs bring");
+    scene.expect("granted", "including its jobs' custom networks");
 }
 
 fn study_of(scene: &mut Scene) -> &mut Study {
@@ -215,16 +215,16 @@ fn an_approval_is_for_one_study_one_dataset_and_one_version_unless_it_says_any()
     scene.approve(STUDY, ("e", "v1"));
     scene.expect("waits", "for dataset e, not for d");
     scene.approve(STUDY, ("d", "v0"));
-    scene.expect("waits", "it was version v0, it is version v1");
+    scene.expect("waits", "it was version v0, and is now version v1");
     scene.approve(STUDY, ("d", ANY_VERSION));
     for version in ["v1", "v2"] {
         scene.version = version;
         scene.expect("granted", "jane");
     }
-    // A job has no such approval.
+    // A job cannot be approved for all dataset versions.
     scene.consent.approvals.clear();
     scene.approve("j", ("d", ANY_VERSION));
-    scene.expect("waits", "it was version any, it is version v2");
+    scene.expect("waits", "it was version any, and is now version v2");
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn a_no_to_either_wins_over_every_yes() {
     }
 }
 
-/// The policy wants two people, and would let the job pass without asking.
+/// The policy requires two approvers, but would accept the job automatically.
 #[test]
 fn a_refused_study_covers_nothing_until_enough_people_have_approved_it_since() {
     let (by, at, reason) = ("joe".to_owned(), String::new(), "not this year".to_owned());
@@ -256,7 +256,7 @@ fn a_refused_study_covers_nothing_until_enough_people_have_approved_it_since() {
     for name in ["jane", "joe"] {
         scene.policy.approval.stewards.insert(name.into(), vec!["d".to_owned()]);
     }
-    scene.expect("granted", "asks for no approval");
+    scene.expect("granted", "requires no approval");
     scene.consent.decide(STUDY, Decision::Denied { by, at, reason, message: None });
     scene.approve(STUDY, ("d", "v1"));
     assert!(matches!(scene.standing(), Standing::Waits(why) if why.contains("not this year")));
@@ -267,7 +267,7 @@ fn a_refused_study_covers_nothing_until_enough_people_have_approved_it_since() {
     scene.expect("granted", "");
 }
 
-/// A job may be approved by itself, and its study's bounds hold all the same.
+/// An individually approved job must still respect its study's bounds.
 #[test]
 fn a_job_that_is_approved_by_hand_keeps_within_its_study() {
     let mut scene = scene();
@@ -280,7 +280,7 @@ fn a_job_that_is_approved_by_hand_keeps_within_its_study() {
     scene.expect("not covered", "is over");
 }
 
-/// Where the policy would ask nobody, the terms decide who is asked.
+/// If the policy requires no approval, the terms of use decide whether one is needed.
 #[test]
 fn the_policy_alone_lets_pass_what_fits_the_terms() {
     type Row<'a> = (&'a str, &'a [&'a str], &'a str, &'a str);
@@ -304,7 +304,7 @@ fn the_policy_alone_lets_pass_what_fits_the_terms() {
         scene.spec.study = None;
         assert_eq!(scene.says().0, without, "{permission} {modifiers:?} without one");
         scene.policy.terms = TermsRule::Advise;
-        scene.expect("granted", "asks for no approval");
+        scene.expect("granted", "requires no approval");
     }
     let damaged = terms_of(&[("d".to_owned(), "no card".to_owned())].into(), "d");
     for (terms, word) in [(Ok(None), "granted"), (damaged, "waits")] {
@@ -320,16 +320,16 @@ fn the_policy_alone_lets_pass_what_fits_the_terms() {
 fn a_job_without_a_study_on_restricted_data_needs_its_own_approval() {
     let mut scene = Scene::unasked();
     scene.spec.study = None;
-    scene.expect("waits", "can name a study that fits them; or approve this very job by hand");
+    scene.expect("waits", "can name a study that fits them, or a data steward can approve this job individually");
     scene.policy.approval.stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
-    // That of a study is none.
+    // A study's approval does not count as an approval of the job.
     scene.approve(STUDY, ("d", "v1"));
     scene.expect("waits", "no commercial use");
     scene.approve("j", ("d", "v1"));
     scene.expect("granted", "approved by jane");
 }
 
-/// Where nobody is asked about jobs, nobody is asked about studies that fit.
+/// If jobs need no approval, neither do studies that fit the terms of use.
 #[test]
 fn a_study_needs_no_steward_where_its_jobs_need_none() {
     for (modifiers, waits) in [(vec!["NCU"], false), (vec!["COL"], true)] {

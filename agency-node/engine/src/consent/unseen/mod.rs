@@ -1,5 +1,5 @@
-//! What a job reads that others were never shown: neither an approval of its study nor bounds of the policy cover that,
-//! since nobody at the agency has looked at the job.
+//! Finds the columns that a job reads but the dataset card does not show. Neither a study's approval nor the policy's
+//! automatic bounds cover them, because no steward has reviewed the job.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::policy::Policy;
 /// A dataset's card, if it has one, or why it cannot be read.
 pub type CardFound = Result<Option<DatasetCard>, UnreadableCard>;
 
-/// The columns of a job beside its dataset's card. Words are for the operator.
+/// Compares a job's columns with its dataset card. The returned messages are for the operator.
 #[derive(Clone, Copy)]
 pub(super) struct Columns<'a> {
     pub(super) policy: &'a Policy,
@@ -21,10 +21,10 @@ pub(super) struct Columns<'a> {
     pub(super) card: &'a CardFound,
 }
 
-/// Columns that a dataset's mapping makes for jobs, each with the columns of the table that it is made of.
+/// The columns that a dataset's mapping derives, each with its source columns in the table.
 pub type MadeColumns = BTreeMap<String, Vec<String>>;
 
-/// A card with what its dataset's mapping makes of hidden columns: that is hidden, too, unless the card shows it.
+/// Extends a card so that columns derived from hidden columns are hidden too, unless the card lists them.
 pub fn with_made(card: CardFound, made: Option<&MadeColumns>) -> CardFound {
     let Some(made) = made.filter(|made| !made.is_empty()) else { return card };
     card.map(|found| found.map(|card| hide_made(card, made)))
@@ -53,17 +53,18 @@ pub fn unshown(policy: &Policy, spec: &JobSpec, card: Option<&DatasetCard>) -> U
 }
 
 impl Columns<'_> {
-    /// Names of those that the card hides, as far as it can be read.
+    /// Returns the job's columns that the card hides, or none if the card is unreadable.
     pub(super) fn names_of_hidden(self) -> Vec<String> {
         let Ok(Some(card)) = self.card else { return Vec::new() };
-        // Most cards hide nothing, and this is asked before every round.
+        // Fast path: most cards hide nothing, and this runs before every round.
         match card.columns.values().any(|column| column.hidden) {
             true => unshown(self.policy, self.spec, Some(card)).hidden,
             false => Vec::new(),
         }
     }
 
-    /// The same in words, or that the card cannot be read: it may hide anything.
+    /// Describes the hidden columns that the job reads. An unreadable card is reported too, since it may hide any
+    /// column.
     pub(super) fn hidden(self) -> Option<String> {
         if let Err(problem) = self.card {
             return Some(problem.to_string());
@@ -73,7 +74,7 @@ impl Columns<'_> {
         reads(&hidden, &why)
     }
 
-    /// The same, or else those that no card shows.
+    /// Describes the job's columns that no card shows.
     pub(super) fn unshown(self) -> Option<String> {
         let (card, dataset) = (self.card.as_ref().ok()?.as_ref(), &self.spec.dataset);
         let why = match card {
@@ -83,19 +84,20 @@ impl Columns<'_> {
         reads(&unshown(self.policy, self.spec, card).not_on_card, &why)
     }
 
-    /// Why somebody has to look at the job itself.
+    /// Returns the reason why a steward must review the job, if any.
     pub(super) fn need_a_look(self) -> Option<String> {
         self.hidden().or_else(|| self.unshown())
     }
 
-    /// Those that its study does not name, if that names any.
+    /// Describes the job's columns that its study does not list, if the study lists any.
     pub(super) fn beside(self, study: &Study) -> Option<String> {
         let persons = self.policy.person_columns.get(&self.spec.dataset);
         let beside = study.columns_beside(self.spec, persons.map(String::as_str));
         reads(&beside, "which its study does not name")
     }
 
-    /// Why the approval of its study does not cover the job. What the study names somebody has approved by name.
+    /// Returns the reason why the study's approval does not cover the job. Columns that the study lists were approved
+    /// by name.
     pub(super) fn beyond(self, study: &Study) -> Option<String> {
         match study.columns.is_empty() {
             true => self.need_a_look(),

@@ -1,4 +1,4 @@
-//! What jobs of every kind ask a table for is held against the card, whichever way they pass.
+//! Tests that every column that any kind of job selects is checked against the card, however the job is authorised.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use super::*;
 use crate::fixtures::questions::{QUESTION, card_for};
 use crate::fixtures::{JOB, policy};
 
-/// A table with every column and no rows, which keeps what it is asked for.
+/// An empty table that has every column and records which ones are selected.
 #[derive(Default)]
 struct Asked(BTreeSet<String>);
 
@@ -33,8 +33,8 @@ impl Table for Asked {
     }
 }
 
-/// Jobs that together have everything which can name a column. Each field is written out: a new one has to be filled in
-/// here, too.
+/// Returns jobs that together use every setting that can name a column. All fields are listed explicitly, so a new
+/// field must be added here too.
 fn jobs() -> Vec<JobSpec> {
     let groups = vec![GroupSpec {
         column: "sex".into(),
@@ -84,7 +84,7 @@ fn jobs() -> Vec<JobSpec> {
 fn a_table_is_asked_for_no_column_that_the_list_lacks() {
     for spec in jobs() {
         let mut table = Asked::default();
-        // A table without rows serves nobody; the columns come before them.
+        // An empty table may be an error, but the columns are selected before any row is read.
         match &spec.query {
             Some(asked) => {
                 let mut rng = SecretRng::danger_deterministic([1; 32]);
@@ -117,7 +117,7 @@ fn each_column_is_found_on_the_card_as_a_table_would_find_it() {
             card.columns.insert(format!("{} ", name.to_uppercase()), column);
             let found = unshown(&rules, &spec, Some(&card));
             assert_eq!((found.hidden.len(), found.not_on_card.len()), (1, 0), "{name}");
-            // Whose a row is a job may read where the agency itself says so, and nothing else of that column.
+            // A job may use the person column that the policy names, but only to identify persons.
             let mut named = policy();
             named.person_columns.insert("d".into(), name.clone());
             assert_eq!(unshown(&named, &spec, Some(&card)).is_empty(), name == "patient");

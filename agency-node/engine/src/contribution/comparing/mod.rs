@@ -1,5 +1,5 @@
-//! Sums over records as the model sees them that would be released: what the rounds that compare groups of people have in
-//! common. What a record adds is theirs to say.
+//! The summation that all rounds comparing groups share. It evaluates the model that would be released on each record,
+//! and each round defines a record's contribution.
 
 use tributary_training::{LastLayer, Rows, Trainer, TrainerError};
 
@@ -7,25 +7,25 @@ use super::gradients::{Group, groups};
 use super::repair::{Repair, is_positive};
 use super::{ContributionError, RoundInput, Sum};
 
-/// A record, and what the model says of it.
+/// A record with the model's prediction.
 pub(super) struct Record<'a> {
-    /// Its group in each column that tells groups apart.
+    /// The record's group for each sensitive attribute.
     pub(super) groups: &'a [u8],
     pub(super) label: bool,
-    /// What the last layer gets of it, where that is asked.
+    /// The inputs of the last layer, if the round needs them.
     pub(super) inputs: &'a [f32],
     /// The predicted probability.
     pub(super) p: f64,
-    /// Whether a sample of training would keep it: [`Repair`] leaves some out.
+    /// Whether a training sample would keep the record; [`Repair`] excludes some.
     pub(super) is_kept: bool,
 }
 
-/// The sum over units of what `add` makes of their records.
+/// Sums over privacy units the contributions that `add` computes from their records.
 ///
-/// A unit of several records adds their mean, and so counts once. To clip their sum instead would count those for less whom
-/// the model gives a high probability, and move every rate. `add` has to keep a record within the release's norm by itself:
-/// where each is a unit, none is clipped, since the vectors may be a thousand times longer than a record. Groups of
-/// records are summed apart, as the bound on rounding says.
+/// A unit with several records contributes their mean, so it counts once. Clipping their sum instead would underweight
+/// people with a high predicted probability and bias every rate. `add` must itself keep a record within the release's
+/// norm: single-record units are not clipped, because the vector may be a thousand times longer than a record. Chunks
+/// of records are summed separately, as the rounding bound assumes.
 ///
 /// # Errors
 /// From `predict`.

@@ -1,4 +1,4 @@
-//! The rounds that compare groups against a plain loop over the records, and how far one unit moves them.
+//! Compares the group comparison rounds with a plain loop over the records, and checks their sensitivity to one unit.
 
 use tributary_data::Dataset;
 use tributary_dp::SecretRng;
@@ -14,7 +14,7 @@ const TABLES: [Table; 5] = [Table::Apart, Table::Apart, Table::Turned, Table::Ap
 
 const ATTRIBUTION: &str = "attribution = true\n";
 
-/// The states before the three rounds, by the words of their kinds.
+/// Returns the state before the round of the named kind.
 fn before(job: &Job, states: &[ModelState], kind: &str) -> ModelState {
     let is_next = |state: &&ModelState| {
         job.plan().next(state).is_some_and(|planned| planned.operation.name() == kind)
@@ -62,13 +62,13 @@ fn the_sums_are_those_of_a_plain_loop() {
         assert!(wanted.iter().any(|value| value.abs() > 10.0), "{kind}: {wanted:?}");
         for (found, wanted) in found.iter().zip(&wanted) {
             let wanted = wanted * planned.scale();
-            // Rounding to whole units, and a model in 32 bits.
+            // The tolerance covers integer rounding and the model's f32 arithmetic.
             assert!((*found as f64 - wanted).abs() < 1.5 + 1e-5 * wanted.abs(), "{kind}");
         }
     }
 }
 
-/// Somebody with many records counts as much as somebody with few, whatever the model says of them.
+/// A person with many records has the same weight as one with few, regardless of the predictions.
 #[test]
 fn a_person_counts_once() {
     let federation = federation(&job_of_persons(ATTRIBUTION), TABLES);
@@ -94,13 +94,13 @@ fn a_person_counts_once() {
         let wanted = wanted * planned.scale();
         assert!((*found as f64 - wanted).abs() < 1.5 + 1e-5 * wanted.abs(), "{found} {wanted}");
     }
-    // So do those that a steward sees record by record.
+    // The per-record scores that a steward sees pass the same check.
     let scores = scores_of_each(job, &before(job, &states, "attribution"), &data).unwrap();
     let counted: f64 = scores.iter().map(|scored| scored.share).sum();
     assert!((counted - trained).abs() < 1e-9, "{counted} {trained}");
 }
 
-/// One record more, or one person with all of theirs, in front of the table.
+/// Prepends one record, or all records of one person, to the table.
 #[test]
 fn no_unit_moves_a_sum_by_more_than_the_release_counts_on() {
     let trees = job_of_trees(ATTRIBUTION);
@@ -136,7 +136,7 @@ fn no_unit_moves_a_sum_by_more_than_the_release_counts_on() {
     }
 }
 
-/// What a steward sees record by record is what the federation sees of the agency.
+/// The per-record scores that a steward sees sum to the agency score that the federation sees.
 #[test]
 fn records_add_up_to_the_agencys_own_score() {
     for text in [job(ATTRIBUTION), job_of_trees(ATTRIBUTION)] {

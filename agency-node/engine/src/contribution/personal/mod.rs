@@ -1,6 +1,5 @@
-//! What tensors that stay at the agency (`training.personal`) change in its round: it computes with the
-//! whole model, and only what travels becomes a vector. Arithmetic alone: whether a round counts is decided
-//! in `own`.
+//! Personalised tensors (`training.personal`). The agency trains the full model, but only the shared part enters its
+//! vector. This module does only the arithmetic; `client_state` decides whether a round takes effect.
 
 use std::borrow::Cow;
 
@@ -8,7 +7,7 @@ use tributary_job::{ModelState, OperationPlan};
 
 use super::ContributionError;
 
-/// The parameters that this agency computes with: the shared ones, with its own in their places.
+/// Merges the shared parameters with the agency's personalised ones.
 pub(super) fn whole<'a>(
     operation: &OperationPlan,
     state: &'a ModelState,
@@ -19,7 +18,7 @@ pub(super) fn whole<'a>(
     whole.map(Cow::Owned).ok_or(ContributionError::MissingPersonalTensors)
 }
 
-/// What training made of them: the part that travels, and the agency's own, absent where all travel.
+/// Splits trained parameters into the shared part and the personalised part, if there is one.
 pub(super) fn part(
     operation: &OperationPlan,
     trained: Vec<f32>,

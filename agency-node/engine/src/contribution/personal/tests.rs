@@ -1,4 +1,4 @@
-//! What leaves is what happened to the shared tensors, and nothing of those that stay.
+//! Tests that the vector contains the update of the shared tensors and nothing about the personalised ones.
 
 use rand_core::RngCore as _;
 use tributary_data::Dataset;
@@ -11,7 +11,7 @@ use tributary_training::local::{LocalTraining, Optimiser, Source, train};
 use super::super::make;
 use crate::fixtures::{Federation, job_without_noise};
 
-/// A hidden layer of three that travels and a last one that stays; two passes by pairs.
+/// A job with a shared hidden layer of width 3, a personalised last layer, two epochs and batches of two.
 fn job() -> String {
     let local = "[training.local]\nepochs = 2\nbatch_size = 2\nlearning_rate = 0.5\n\n[evaluation]\n\
                  holdout = 0.5\nbins = 4\n\n[privacy]";
@@ -50,7 +50,8 @@ fn what_leaves_is_the_change_of_the_shared_tensors_and_nothing_else() {
         let made =
             make((&operation, 0), &data, &mut trainer, &state, Some(&own), None, &mut seeded())
                 .unwrap();
-        // The same by hand: whatever the own tensors are, they show in the others' change alone.
+        // Recompute it manually: the personalised tensors affect the vector only through the update of the shared
+        // ones.
         let mut rng = seeded();
         let rows = tributary_dp::poisson_sample(data.len(), 1.0, &mut rng).unwrap();
         let settings = LocalTraining {
@@ -78,7 +79,7 @@ fn what_leaves_is_the_change_of_the_shared_tensors_and_nothing_else() {
     assert_eq!(sizes, [(6 * usize::from(operation.lane_bits())).div_ceil(8); 3]);
 }
 
-/// The agency's own last layer says yes, or no, to everything.
+/// The personalised last layer predicts the same class for every record.
 #[test]
 fn an_evaluation_is_of_the_agencys_own_model() {
     let Silo { job, data, mut trainer } = silo();
@@ -113,7 +114,7 @@ fn a_model_that_diverges_leaves_the_own_tensors_as_they_were() {
         make((&diverging, 0), &data, &mut trainer, &state, Some(&own), None, &mut rng).unwrap();
     assert_eq!((made.client_state, made.non_finite), (None, 1));
     assert_eq!(diverging.from_lanes(&made.lanes), vec![0; 6]);
-    // Without them there is no model to train.
+    // Training is impossible without the complete personalised tensors.
     for missing in [None, Some(&own[1..])] {
         let made = make((plan.main(), 0), &data, &mut trainer, &state, missing, None, &mut rng);
         assert!(matches!(made, Err(crate::ContributionError::MissingPersonalTensors)));

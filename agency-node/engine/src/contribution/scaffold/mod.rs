@@ -1,7 +1,6 @@
-//! What SCAFFOLD (Karimireddy et al. 2020, "SCAFFOLD: Stochastic controlled averaging for federated
-//! learning", Algorithm 1, option II) adds to an agency's round: the correction of its steps, and what
-//! the round makes of its control variate. Arithmetic alone: whether the round counts is decided in
-//! `own`.
+//! The agency's side of SCAFFOLD (Karimireddy et al. 2020, "SCAFFOLD: Stochastic controlled averaging for federated
+//! learning", Algorithm 1, option II): the correction of local steps and the update of the control variate. This module
+//! does only the arithmetic; `client_state` decides whether a round takes effect.
 
 use tributary_job::{ModelState, OperationPlan};
 
@@ -9,18 +8,18 @@ use super::ContributionError;
 
 /// The control variates that a round starts from, and its steps.
 pub(super) struct Variates<'a> {
-    /// c, of the state.
+    /// The shared control variate c, from the state.
     shared: &'a [f32],
-    /// c_i, the agency's.
+    /// The agency's control variate c_i.
     own: &'a [f32],
-    /// K.
+    /// The number of local steps K.
     pub(super) steps: u32,
     /// K times the agencies' learning rate.
     distance: f64,
 }
 
 impl<'a> Variates<'a> {
-    /// Those of a 0-based round of training; `None` unless its plan asks for them.
+    /// Returns the control variates of a zero-based training round, or `None` if the plan does not use SCAFFOLD.
     pub(super) fn of(
         operation: &OperationPlan,
         round: u32,
@@ -41,7 +40,7 @@ impl<'a> Variates<'a> {
         }
     }
 
-    /// What is added to every step's mean gradient: `c - c_i` (line 10).
+    /// Returns the correction `c - c_i` that is added to each step's mean gradient (line 10).
     pub(super) fn shift(&self) -> Vec<f64> {
         let pairs = self.shared.iter().zip(self.own);
         pairs.map(|(c, own)| f64::from(*c) - f64::from(*own)).collect()
@@ -53,9 +52,8 @@ impl<'a> Variates<'a> {
         self.shift().iter().map(|shift| self.distance * shift).collect()
     }
 
-    /// c_i once the vector is in a certified sum: `c_i + (x - y) / (K eta) - c` (line 12, option II),
-    /// with what the vector says about `x - y` in whole units, so that neither rounding nor clipping parts
-    /// the mean of all c_i from c.
+    /// Returns the c_i that applies once the vector is in a certified sum: `c_i + (x - y) / (K eta) - c` (line 12,
+    /// option II). It uses the quantised `x - y`, so that rounding and clipping keep the mean of all c_i equal to c.
     pub(super) fn moved(&self, change: &[i64], scale: f64) -> Vec<f32> {
         let divisor = scale * self.distance;
         let moved = |((c, own), units): ((&f32, &f32), &i64)| {

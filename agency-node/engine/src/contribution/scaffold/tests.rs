@@ -1,5 +1,5 @@
-//! What SCAFFOLD is for, and that the agencies' control variates stay with the shared one: rounds of
-//! five agencies with the real vectors and the real server step, without keys and masks.
+//! Tests that SCAFFOLD corrects client drift and keeps the control variates consistent. Five agencies run rounds with
+//! the real vectors and server step, without keys or masks.
 
 use tributary_data::Dataset;
 use tributary_dp::SecretRng;
@@ -9,7 +9,7 @@ use tributary_training::{ReferenceTrainer, Trainer};
 use super::super::{ContributionError, make};
 use crate::fixtures::{Federation, job_without_noise};
 
-/// The chance of y rises with x at all agencies, around another x at some than at others.
+/// The probability of y rises with x at every agency, but around different values of x.
 const LOW: [(u8, u8); 8] = [(1, 0), (2, 0), (3, 1), (4, 0), (5, 1), (6, 1), (2, 1), (5, 0)];
 const HIGH: [(u8, u8); 8] = [(4, 0), (5, 0), (6, 0), (7, 0), (8, 1), (9, 1), (6, 1), (9, 0)];
 
@@ -111,7 +111,7 @@ fn pooled_optimum() -> [f64; 2] {
     w
 }
 
-/// Each agency's optimum is another. FedAvg settles where the agencies' drifts cancel, SCAFFOLD where
+/// Each agency has a different optimum. FedAvg settles where the agencies' drifts cancel, SCAFFOLD where
 /// their gradients do.
 #[test]
 fn fedavg_settles_off_the_pooled_optimum_and_scaffold_on_it() {
@@ -126,7 +126,7 @@ fn fedavg_settles_off_the_pooled_optimum_and_scaffold_on_it() {
     assert!(fedavg > 0.4, "{fedavg} from {optimum:?}");
     let scaffold = settles(true, &everybody);
     assert!(scaffold < 0.03, "{scaffold} from {optimum:?}");
-    // Also if every second round loses somebody.
+    // This also holds if an agency drops out of every second round.
     let lossy = |round: usize| -> Vec<usize> {
         (0..5).filter(|i| round.is_multiple_of(2) || *i != round / 2 % 5).collect()
     };
@@ -134,7 +134,7 @@ fn fedavg_settles_off_the_pooled_optimum_and_scaffold_on_it() {
     assert!(scaffold < 0.05, "{scaffold} from {optimum:?}");
 }
 
-/// Over any losses, and with an agency that has no records.
+/// Covers arbitrary dropouts and an agency without records.
 #[test]
 fn the_shared_control_variate_is_the_mean_of_the_agencies() {
     let mut tables = tables();
@@ -149,7 +149,7 @@ fn the_shared_control_variate_is_the_mean_of_the_agencies() {
         moved = moved.max(silos.state.control.as_ref().unwrap()[0].abs());
     }
     assert!(moved > 0.01, "it never moved");
-    // The gradient of an agency without records is zero, and that is what it knows of itself.
+    // An agency without records has a zero gradient, and therefore a zero control variate.
     silos.round(&[0, 1, 2, 3, 4]);
     let nobody = silos.own[4].as_ref().unwrap();
     assert!(nobody.iter().all(|v| v.abs() < 0.01), "{nobody:?}");

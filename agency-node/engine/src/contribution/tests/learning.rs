@@ -76,7 +76,7 @@ fn trainer(job: &Job) -> Box<dyn Trainer> {
         .unwrap()
 }
 
-/// Runs a job on tables of so many records each; `watch` sees the state before every round.
+/// Runs a job on tables of `records` records each. `watch` receives the state before every round.
 fn run(job: &Job, records: usize, mut watch: impl FnMut(&ModelState)) -> ModelState {
     let tables: Vec<Dataset> =
         (0..AGENCIES).map(|at| table(job, &rows(records, at as u8))).collect();

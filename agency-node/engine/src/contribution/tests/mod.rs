@@ -39,7 +39,7 @@ fn summing_by_groups_lengthens_no_chain_of_additions() {
     }
 }
 
-/// Notes how many rows it is given at a time.
+/// A trainer that records the size of each batch.
 struct Watched(ReferenceTrainer, Vec<usize>);
 
 impl Trainer for Watched {
@@ -97,7 +97,7 @@ fn operation(layout: &ParameterLayout) -> OperationPlan {
     }
 }
 
-/// One text of several windows and one of a single one, with noise and without, and as the first version had it.
+/// Uses a multi-window and a single-window text, with and without noise, and also under manifest version 1.
 #[test]
 fn a_text_is_clipped_as_one_whatever_its_length() {
     let text = include_str!("../../../../../simulations/scenarios/babble-job.toml");
@@ -145,7 +145,7 @@ fn a_large_batch_comes_in_groups_and_gives_the_same_sum() {
     let batch = Batch::new(Rows::new(&features, 1).unwrap(), &labels).unwrap();
     let whole = trainer.0.clipped_gradient_sum(&state.parameters, &batch, 0.5).unwrap();
     assert!(sum.iter().zip(&whole.sum).all(|(a, b)| (a - b).abs() < 1e-8));
-    // Nothing drawn: zeros of the full length, not an error.
+    // An empty sample gives a full-length zero vector, not an error.
     let none = clipped_gradients(&operation, None, &data, &mut trainer, &state, &[]).unwrap();
     assert_eq!((none.values, none.count), (vec![0.0; layout.total()], 0.0));
 }
@@ -276,7 +276,7 @@ fn a_release_for_single_records_refuses_a_table_that_leaves_out_rows_of_persons(
 
 #[test]
 fn groups_of_persons_lengthen_no_chain_beyond_the_bound() {
-    // Two neighbouring microbatches, and two neighbouring groups, are more than one full one.
+    // Any two adjacent microbatches, or groups, together hold more than one full one.
     for records in [1, 255, 5000, 100_000, MAX_RECORDS_PER_NODE as usize] {
         let within = 2 * GROUP.min(records).div_ceil(MICROBATCH) + 1;
         let over = 2 * records.div_ceil(GROUP) + 1;
@@ -326,7 +326,7 @@ fn an_agency_as_the_unit_weighs_one_clip_norm_however_many_records_it_has() {
     let adam = LocalSpec { momentum: 0.0, optimiser: OptimiserKind::Adam, ..local };
     let (moved, _) = change(adam, 1000.0);
     assert!(moved > 0.05 && (moved - free).abs() > 1e-3, "{moved}");
-    // A model that diverges here hands in zeros, and the operator hears of it.
+    // If local training diverges, the node contributes zeros and reports it to the operator.
     let diverging = LocalSpec { learning_rate: f32::MAX, momentum: 0.9, ..local };
     assert_eq!(change(diverging, 1.0), (0.0, 1));
     // The moments of an agency are means, within the norm of one record's.
@@ -343,8 +343,8 @@ fn an_agency_as_the_unit_weighs_one_clip_norm_however_many_records_it_has() {
     assert!(sum.iter().all(|v| v.unsigned_abs() <= statistics.scale() as u64 + 1));
 }
 
-/// With a wider clip norm the same integers say the same share of it: what a unit weighs in integers
-/// never changes, and the count says how many were within.
+/// The integer scale follows the clip norm, so a unit's weight in integers never changes. The count reports how many
+/// units were within the norm.
 #[test]
 fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
     let numeric = FeatureSpec::numeric("x", 0.0, 1000.0, Transform::Identity);
@@ -377,7 +377,7 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
     state.clip_factor = Some(3.0);
     let wider = made(&state);
     assert!(narrow.iter().zip(&wider).all(|(a, b)| (a - b).abs() <= 1), "{narrow:?} {wider:?}");
-    // Far above every norm: nobody is clipped, and the integers are small.
+    // With a clip norm far above every gradient norm, no unit is clipped and the integers are small.
     state.clip_factor = Some(1e5);
     let widest = made(&state);
     assert_eq!(widest[2], 450 * 100);
@@ -392,8 +392,8 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
     }
 }
 
-/// The pair that a cap by declared counts would have revealed: one record in front of a table that
-/// holds more than was declared. The sums of all records differ by that record alone.
+/// Prepends one record to a table that has more records than declared. A cap at the declared count would displace
+/// another record; the sums must differ only by the new one.
 #[test]
 fn a_unit_more_pushes_no_other_out_of_a_private_sum() {
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });

@@ -1,4 +1,5 @@
-//! Why a job does not run now: what the aggregator hears of it, and what the operator does. Knows no engine.
+//! The reason why a job cannot run now, with a public part for the aggregator and a private part for the operator. This
+//! module is independent of the engine.
 
 use std::fmt;
 
@@ -8,25 +9,25 @@ use tributary_wire::session::{JobAnswer, RefusalCode, RefusalDetail};
 
 use crate::policy::Refusal;
 
-/// What stands in the way of a job in progress.
+/// The conditions that block a job in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Obstacles {
-    /// Why the job has stopped to run here.
+    /// The reason why the job is paused.
     pub(crate) paused: Option<Deferral>,
-    /// What the policy has against it since it was last saved.
+    /// The job's violation of the current policy, if any.
     pub(crate) objection: Option<String>,
     /// The approved version of its dataset, if that could not be read.
     pub(crate) unread: Option<UnreadVersion>,
 }
 
 impl Obstacles {
-    /// Whether the job has stopped for this already.
+    /// Returns whether the job is already paused for this reason.
     pub(crate) fn stopped_for(&self, deferral: &Deferral) -> bool {
         self.paused.as_ref().is_some_and(|paused| deferral.repeats(paused))
     }
 }
 
-/// Why a job does not run now: a code and public words for the aggregator, words for the operator.
+/// A refusal or deferral: a code and public text for the aggregator, and a local message for the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Deferral {
     pub(crate) code: RefusalCode,
@@ -42,7 +43,7 @@ pub(crate) struct Deferral {
 pub(crate) struct UnreadVersion {
     pub(crate) version: String,
     pub(crate) pause: Duration,
-    /// When it is tried again: counted from the first look at it after the failure, as reading may take long.
+    /// Time of the next retry. The delay starts at the first check after the failure, because reading may take long.
     pub(crate) due: Option<OffsetDateTime>,
 }
 
@@ -53,10 +54,10 @@ impl From<Refusal> for Deferral {
     }
 }
 
-/// For the operator.
+/// Formats the message for the operator.
 impl fmt::Display for Deferral {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Its codes name a person or the schema, and neither is to blame.
+        // These details are sent with codes for a missing approval or a schema mismatch, which would mislead.
         if !self.detail.is_some_and(RefusalDetail::replaces_code) {
             write!(f, "{}: ", self.code)?;
         }
@@ -65,7 +66,8 @@ impl fmt::Display for Deferral {
 }
 
 impl Deferral {
-    /// The code lets the job wait, and the detail says that it waits for nobody's decision.
+    /// Defers a job whose dataset is unreadable. The code makes the job wait, and the detail shows that no decision is
+    /// needed.
     pub(crate) fn unreadable(local: String) -> Self {
         let public =
             Refusal::with_detail(RefusalCode::NotApproved, RefusalDetail::DatasetUnreadable);
@@ -83,12 +85,12 @@ impl Deferral {
         self.detail == Some(RefusalDetail::DatasetUnreadable)
     }
 
-    /// Whether the reason can go away by itself: an approval may still come, a permitted hour will.
+    /// Whether the reason may resolve itself, as a pending approval or a wait for permitted hours does.
     pub(crate) fn is_temporary(&self) -> bool {
         self.code.is_temporary()
     }
 
-    /// Whether it is no news after another one: the aggregator hears the same, and the same people have to act.
+    /// Returns whether this is equivalent to `other`: the aggregator gets the same reply, and the same people must act.
     pub(crate) fn repeats(&self, other: &Self) -> bool {
         let heard = (self.code, &self.public, self.for_steward);
         heard == (other.code, &other.public, other.for_steward)
@@ -103,7 +105,7 @@ impl Deferral {
     }
 }
 
-/// What others hear about a column that is missing, or that is not for them.
+/// Returns the public refusal for a missing or hidden column.
 pub(crate) fn does_not_fit() -> Refusal {
     Refusal::new(RefusalCode::SchemaMismatch, "the dataset does not fit the job's schema")
 }

@@ -1,8 +1,8 @@
-//! A job offer: every check before anything is loaded, reserved or answered.
+//! Checks a job offer before anything is loaded, reserved or answered.
 //!
-//! First what is public (signature, plan, policy, roster, budget), then the approval, then the permitted hours.
-//! An offer that lacks only an approval or a permitted hour waits: it is considered again when either comes. So does
-//! one whose trainer is still being made.
+//! The public conditions come first (signature, plan, policy, roster, budget), then the approval, then the permitted
+//! hours. An offer that lacks only an approval, a permitted hour or its trainer waits, and is reconsidered when that
+//! changes.
 
 use tributary_data::source::column_key;
 use tributary_job::manifest::offer_digest;
@@ -23,13 +23,13 @@ use crate::engine::permission::{ApprovalQuery, job_event, requested};
 use crate::engine::{Engine, Now, Output, Record, reply};
 use crate::policy::{Refusal, hours};
 
-/// A job as an offer names it.
+/// A parsed and verified job offer.
 #[derive(Clone)]
 struct Offered {
     job: Job,
-    /// The job from whose model it goes on.
+    /// The job whose model is the starting point.
     origin: Option<Origin>,
-    /// Its place in the order of reservations; `None` for a question, and from an aggregator that names no order.
+    /// The job's position in the reservation order. `None` for a query, or if the aggregator sends no rank.
     place: Option<Place>,
 }
 
@@ -39,14 +39,14 @@ pub(crate) struct Waiting {
     offered: Offered,
     epsilon: Option<f64>,
     cost: Option<JobCost>,
-    /// Why, as the aggregator was told; `None` if only the trainer is missing.
+    /// The deferral that was sent to the aggregator. `None` if only the trainer is missing.
     deferral: Option<Deferral>,
-    /// When its dataset is read again, if that could not be read.
+    /// The retry schedule, if the dataset could not be read.
     unread: Option<Unread>,
 }
 
 impl Waiting {
-    /// Whether it is a question.
+    /// Returns whether the job is a query.
     fn asks(&self) -> bool {
         self.offered.job.spec().is_question()
     }
@@ -64,8 +64,8 @@ struct Admitted {
 }
 
 impl Engine {
-    /// Takes the jobs that wait here since earlier sessions, before [`Engine::hello`] names them: the aggregator says
-    /// which of them are over.
+    /// Sets the jobs that are still pending from earlier sessions. [`Engine::hello`] lists them, and the aggregator
+    /// reports which have ended.
     pub fn set_earlier(&mut self, jobs: impl IntoIterator<Item = [u8; 32]>) {
         self.earlier = jobs.into_iter().collect();
     }
@@ -88,7 +88,7 @@ impl Engine {
         }
         let before = out.len();
         self.in_slot(&hash, |engine| engine.decide(now, offered, out));
-        // Of a question that passes by itself one entry is enough: that it was accepted.
+        // An automatically accepted query needs only its acceptance event.
         if let Some(seen) = seen.filter(|_| self.jobs.get(&hash).is_none())
             && self.refusals.may_note(now)
         {
@@ -104,7 +104,7 @@ impl Engine {
             self.jobs.heard_of(&hash);
             return self.answer_for_job(now, &hash, out);
         }
-        // A question that is accepted and does not run makes room for the next one.
+        // An accepted query that is not running yields its slot to the next one.
         if let Some(job) = &self.jobs.question
             && slot == Slot::Question
             && job.running.is_some()
@@ -132,7 +132,7 @@ impl Engine {
             self.consider(now, offered, None, out);
             return self.refuse_surplus(now, out);
         } else if slot == Slot::Training {
-            // The newest offers count, as many as could be taken.
+            // Keep the newest offers, up to the number of slots.
             let others = self.waiting.len() - questions;
             let mut surplus = (others + 1).saturating_sub(self.takes_at_once() as usize);
             self.waiting.retain(|other| {
@@ -141,8 +141,8 @@ impl Engine {
                 stays
             });
         } else if self.postponed.len() + questions > MAX_WAITING_QUESTIONS + 1 {
-            // An aggregator that keeps to the bound is never refused for it.
-            let text = "too many questions wait for agencies";
+            // An aggregator that respects the limit never receives this refusal.
+            let text = "too many queries wait for agencies";
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
         self.consider(now, offered, None, out);
@@ -173,7 +173,7 @@ impl Engine {
             let is_due = waiting.unread.as_mut().is_none_or(|unread| unread.is_due(now.time()));
             let younger = self.younger_jobs(waiting.offered.place);
             if !is_due || self.without(&younger, |engine| engine.is_still_blocked(now, &waiting)) {
-                // Its entry may have found no room, and the aggregator need not offer it again.
+                // The audit event may have been rate-limited, and the aggregator might not repeat the offer.
                 if let Some(deferral) =
                     waiting.deferral.as_ref().filter(|deferral| deferral.for_steward)
                     && self.refusals.has_room(now)
@@ -188,9 +188,9 @@ impl Engine {
         self.forget_trainer();
     }
 
-    /// Whether there is nothing new for an offer that waits.
+    /// Returns whether a pending offer is still blocked for the same reason.
     fn is_still_blocked(&self, now: &Now, waiting: &Waiting) -> bool {
-        // Accepting a question takes a count of the table, and the others wait for this node's vector.
+        // Accepting a query scans the table, which would delay the vector that other parties are waiting for.
         if waiting.asks() && self.answers_question() {
             return true;
         }
@@ -201,7 +201,7 @@ impl Engine {
         deferral.is_some_and(|deferral| deferral.repeats(before))
     }
 
-    /// `unread`: how often its dataset could not be read.
+    /// Accepts, defers or refuses an offer. `retry` holds the backoff after earlier failures to read its dataset.
     fn consider(
         &mut self,
         now: &Now,
@@ -227,14 +227,14 @@ impl Engine {
             }
             Err(deferral) => return self.refuse(now, hash, &deferral, out),
         };
-        // Their memory is free before this job's model and records are loaded. If loading has failed before, they keep their
-        // room until it succeeds.
+        // Free the preempted jobs' memory before this job's model and records are loaded. If loading has failed
+        // before, they keep their slots until it succeeds.
         if unread.is_none() {
             self.give_way(now, &in_the_way, &offered.job, out);
         }
         if !self.has_trainer(&offered.job) {
             let name = &offered.job.spec().name;
-            let note = format!("job {name} is answered once its model is loaded");
+            let note = format!("job {name} will be answered once its model is loaded");
             out.extend(unread.is_none().then_some(Output::Note(note)));
             let (epsilon, cost, deferral) = (None, None, None);
             self.waiting.push(Waiting { hash, offered, epsilon, cost, deferral, unread });
@@ -252,7 +252,7 @@ impl Engine {
         }
     }
 
-    /// An offer that may be accepted, but whose model is missing, or whose dataset could not be read or has changed.
+    /// Handles an admitted offer whose model is missing, or whose dataset could not be read or has changed.
     fn not_read(
         &mut self,
         now: &Now,
@@ -261,7 +261,7 @@ impl Engine {
         out: &mut Vec<Output>,
     ) {
         let hash = offered.job.hash().0;
-        // Whoever asks a question goes on without this agency at once.
+        // A query is not retried, because it proceeds immediately without this agency.
         let is_tried_again = deferral.is_unreadable() && !offered.job.spec().is_question();
         let lacks_model = deferral.detail == Some(RefusalDetail::ModelMissing);
         let next =
@@ -279,10 +279,10 @@ impl Engine {
         self.waiting.push(Waiting { hash, offered, epsilon, cost, deferral, unread: next });
     }
 
-    /// Stores the request durably, so that a data steward hears of it, then says that it waits.
+    /// Persists the request so that a data steward is notified, and then sends the deferral.
     fn ask(&mut self, now: &Now, job: &Job, deferral: &Deferral, out: &mut Vec<Output>) {
         let (hash, name) = (job.hash(), &job.spec().name);
-        // Without a policy nobody knows whether the job may run here at all: no steward is asked about it.
+        // Without a policy it is unknown whether the job may run at all, so no steward is asked.
         if self.missing_policy().is_none() {
             out.push(requested(job, now));
         }
@@ -291,7 +291,7 @@ impl Engine {
         out.push(reply(hash.0, deferral.answer()));
     }
 
-    /// The entry from which the notice to data stewards follows.
+    /// Emits the audit event that triggers the notification to data stewards.
     fn note_request(
         &mut self,
         now: &Now,
@@ -304,22 +304,22 @@ impl Engine {
         }
     }
 
-    /// Everything that an offer must pass before a record is read.
+    /// Runs all checks that an offer must pass before any record is read.
     fn admit(&self, now: &Now, offered: &Offered) -> Result<Admitted, Deferral> {
-        // Also one that has waited since before.
+        // The dataset may have been withdrawn while the offer was pending.
         self.check_withdrawn(&offered.job.spec().dataset)?;
         if let Some(deferral) = self.missing_policy() {
             return Err(deferral);
         }
         let Offered { job, origin, .. } = offered;
-        // Thresholds of simulations that mask nothing protect nobody.
+        // Reject the thresholds of unmasked simulations, which give no protection.
         let protects = job.roster().thresholds.check();
         protects.map_err(|e| Refusal::new(RefusalCode::Unsupported, e.to_string()))?;
-        // Those that were accepted before this was asked go on.
+        // Jobs that were accepted before this check existed continue.
         let (has, needs) = (job.manifest().version, Version::least_for(job.spec()).number());
         if has < needs {
             let text = format!(
-                "version {has} of the manifest does not keep what this job says; it takes version {needs}"
+                "manifest version {has} cannot express this job, which requires version {needs}"
             );
             return Err(Refusal::new(RefusalCode::BadManifest, text).into());
         }
@@ -333,10 +333,10 @@ impl Engine {
             return Err(Refusal::new(RefusalCode::UnknownDataset, text).into());
         }
         if let Some(origin) = origin {
-            // Its last state comes here as well, with the sums of all its evaluations.
+            // The origin job's final state is transferred too, including the sums of all its evaluations.
             let checked = self.setup.policy.check_size(origin.job());
             checked.map_err(|Refusal { code, text, .. }| {
-                Refusal::new(code, format!("the job to go on from: {text}"))
+                Refusal::new(code, format!("the job to continue from: {text}"))
             })?;
         }
         place(&self.setup, job)?;
@@ -366,9 +366,9 @@ impl Engine {
         let year = self.book.year(dataset, &job, cost, now.time());
         match year.filter(|year| cost.is_some() && year.would_be > most) {
             Some(year) if year.least >= most => Err(budget_spent(format!(
-                "dataset {dataset}: the policy allows epsilon {most} a year, and with this account's terms already the \
-                 smallest release counts as {:.3}: raise max_epsilon_per_year above that, or lower the account's limit \
-                 (`agency-node budget tighten`)",
+                "dataset {dataset}: the policy allows epsilon {most} a year, and with this budget's terms even the \
+                 smallest release counts as {:.3}: raise max_epsilon_per_year above that, or lower the budget's \
+                 limit (`agency-node budget tighten`)",
                 year.least
             ))),
             Some(year) => Err(budget_spent(format!(
@@ -381,11 +381,11 @@ impl Engine {
         }
     }
 
-    /// Why no round may run at this hour, if that is so.
+    /// Returns a deferral if the current time is outside the permitted hours.
     pub(crate) fn hour(&self, now: &Now) -> Option<Deferral> {
         let windows = &self.setup.policy.hours;
         let Some(time) = now.time() else {
-            let local = "this node does not know the time, and the policy names hours".to_owned();
+            let local = "this node does not know the time, and the policy restricts the hours".to_owned();
             let public = Refusal::new(RefusalCode::OutsideHours, "");
             return (!windows.is_empty()).then(|| Deferral { local, ..public.into() });
         };
@@ -399,11 +399,11 @@ impl Engine {
         Some(Refusal::new(RefusalCode::OutsideHours, next).into())
     }
 
-    /// Whether a job may be accepted here at all.
+    /// Refuses a job that has already ended here, or that a stuck job blocks.
     fn check_free(&self, hash: &[u8; 32], slot: Slot) -> Result<(), Refusal> {
         let refuse = |code, text: &str| Err(Refusal::new(code, text));
         if self.stuck.iter().any(|stuck| stuck.job == *hash) {
-            // Not for good: its data may be back when the node starts next.
+            // The refusal is temporary, because the data may be back at the next start.
             return refuse(
                 RefusalCode::Busy,
                 "the stored state of this job cannot be resumed here",
@@ -412,7 +412,7 @@ impl Engine {
         if slot == Slot::Training && !self.stuck.is_empty() {
             return refuse(RefusalCode::Busy, "an earlier job waits for the agency's operator");
         }
-        // A job that is over stays over: its rounds are not run a second time.
+        // A finished job never runs again.
         if self.book.is_closed(&hex::encode(hash)) {
             return Err(Refusal::with_detail(
                 RefusalCode::Unsupported,
@@ -432,10 +432,10 @@ impl Engine {
         let text = std::str::from_utf8(&offer.manifest).map_err(|e| bad(e.to_string()))?;
         let job = Job::from_canonical(text).map_err(|e| bad(e.to_string()))?;
         if job.roster().aggregator != self.setup.aggregator {
-            return Err(bad("names another aggregator key than the pinned one".into()));
+            return Err(bad("names an aggregator key other than the pinned one".into()));
         }
         if job.manifest().is_simulated() && !self.setup.simulated {
-            return Err(bad("calls itself a simulation, and this agency is none of one".into()));
+            return Err(bad("is marked as a simulation, but this agency is not simulated".into()));
         }
         let origin = start::origin(job.manifest(), offer).map_err(|e| bad(e.to_string()))?;
         let rank = offer.rank.filter(|_| !job.spec().is_question());
@@ -469,7 +469,7 @@ impl Engine {
         let entry = self.reserve(now, &active).map_err(budget)?;
         let asks = active.job.spec().query.is_some();
         if is_unseen || (asks && admitted.grounds == Grounds::Policy) {
-            // Nobody was asked: so that somebody can still say no, and read afterwards what was asked.
+            // Store a request although no steward was asked, so that one can still deny the job or review it later.
             out.push(requested(&active.job, now));
         }
         self.pin(now, &active.hex(), admitted.new_pins, out);
@@ -485,7 +485,7 @@ impl Engine {
         Ok(active)
     }
 
-    /// Pins keys by their first use, durably before the job is.
+    /// Pins keys on first use. The pins are persisted before the job.
     fn pin(&mut self, now: &Now, job: &str, new: Vec<NewPin>, out: &mut Vec<Output>) {
         for NewPin { agency, fingerprint } in new {
             let how = format!("first use in job {job}");
@@ -499,7 +499,7 @@ impl Engine {
         }
     }
 
-    /// Writes into the book what the job may cost, or that its cost has no bound.
+    /// Records the job's maximum cost in the budget ledger, or that its cost is unbounded.
     fn reserve(&mut self, now: &Now, active: &ActiveJob) -> Result<Option<Entry>, BookError> {
         let (spec, hex) = (active.job.spec(), active.hex());
         let dataset = &spec.dataset;
@@ -513,7 +513,7 @@ impl Engine {
         }
     }
 
-    /// Refuses a job: in the log, in the audit record and to the aggregator.
+    /// Refuses a job, and reports that to the local log, the audit log and the aggregator.
     pub(crate) fn refuse(
         &mut self,
         now: &Now,
@@ -540,8 +540,8 @@ impl Engine {
         out.push(reply(hash, deferral.answer()));
     }
 
-    /// Nobody has to decide about a job any more. One that was accepted here closes its request when it ends, and that
-    /// outcome stays.
+    /// Closes a request that no longer needs a decision. An accepted job closes its own request when it ends, and that
+    /// outcome is kept.
     pub(crate) fn close_request(&self, hash: [u8; 32], outcome: String, out: &mut Vec<Output>) {
         let job = hex::encode(hash);
         let in_progress = self.jobs.get(&hash).is_some()
@@ -553,11 +553,11 @@ impl Engine {
     }
 }
 
-/// What the book says, and how much of it leaves.
+/// Converts a budget error to a refusal, keeping the spending out of the public text.
 fn budget(error: BookError) -> Deferral {
     let local = error.to_string();
     match error {
-        // Terms and a mode: nothing here depends on what was spent.
+        // The privacy units do not depend on past spending, so they may be sent.
         BookError::OtherUnit { registered, job, .. } => {
             let text = format!("protects a {job}, the dataset needs a {registered}");
             Deferral { local, ..Refusal::new(RefusalCode::PolicyMode, text).into() }

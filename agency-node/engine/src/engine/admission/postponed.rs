@@ -1,16 +1,16 @@
-//! Questions that are accepted and wait for other agencies, while another one is answered. Nothing is charged for them.
+//! Accepted queries that wait for other agencies while another query is answered. They are not charged while they wait.
 //!
-//! The aggregator chooses which is next: the one that it begins an attempt of, or agrees on keys for, gets the slot.
+//! The aggregator chooses the next query: the one for which it starts an attempt or a key agreement gets the slot.
 
 use crate::engine::Engine;
 
 impl Engine {
-    /// Whether an attempt of a question runs.
+    /// Returns whether an attempt of a query is running.
     pub(crate) fn answers_question(&self) -> bool {
         self.jobs.question.as_ref().is_some_and(|job| job.running.is_some())
     }
 
-    /// Does something with a job in its slot. One that is put off is there meanwhile.
+    /// Runs `act` with a job in its slot. A postponed query is swapped in for the duration.
     pub(crate) fn in_slot(&mut self, job: &[u8; 32], act: impl FnOnce(&mut Self)) {
         let Some(at) = self.postponed.iter().position(|other| other.hash() == *job) else {
             return act(self);
@@ -22,7 +22,7 @@ impl Engine {
         self.postponed.extend(question);
     }
 
-    /// Gives a question the slot that was put off and goes on now. An attempt of another one comes to its end first.
+    /// Moves a postponed query into the slot, unless an attempt of another query is running.
     pub(crate) fn take_up(&mut self, job: &[u8; 32]) {
         let at = self.postponed.iter().position(|other| other.hash() == *job);
         if let Some(at) = at.filter(|_| !self.answers_question()) {

@@ -1,7 +1,8 @@
-//! Jobs reserve in one order at all nodes: a job that has not begun gives way to an older one that needs its room.
+//! Makes jobs reserve in the same order at all nodes: an older job preempts one that has not started if it needs its
+//! budget or slot.
 //!
-//! The aggregator names the order by the rank in each offer. Without it, two jobs that agencies accept in opposite order would
-//! each hold what the other needs. This is the wound-wait rule (Rosenkrantz, Stearns and Lewis 1978). A wrong rank gains the
+//! The aggregator sets the order with the rank in each offer. Without it, two jobs that agencies accept in opposite
+//! orders would deadlock. This is the wound-wait rule (Rosenkrantz, Stearns and Lewis 1978). A false rank gains the
 //! aggregator nothing, since it can end any job anyway.
 
 use tributary_wire::session::RefusalCode;
@@ -13,14 +14,14 @@ use crate::engine::permission::OF_ENTRIES;
 use crate::engine::{ActiveJob, Engine, Now, Output, Record, reply};
 use crate::policy::Refusal;
 
-/// A job's rank and hash. The lower place goes first.
+/// A job's rank and hash. Lower values take precedence.
 pub(super) type Place = (u64, [u8; 32]);
 
 impl Engine {
-    /// The accepted jobs that would give way to a job in this place, the oldest first.
+    /// Returns the accepted jobs that a job of this precedence may preempt, the oldest first.
     ///
-    /// A job keeps its room once this node has answered a key agreement of it: forgetting the job would also forget which epochs
-    /// were answered, and each may be answered only once.
+    /// A job keeps its room once this node has answered a key agreement of it: forgetting the job would also forget
+    /// which epochs were answered, and each may be answered only once.
     pub(super) fn younger_jobs(&self, place: Option<Place>) -> Vec<[u8; 32]> {
         let Some(place) = place else { return Vec::new() };
         let has_not_begun = |job: &&ActiveJob| {
@@ -36,7 +37,7 @@ impl Engine {
         younger.into_iter().map(|(_, hash)| hash).collect()
     }
 
-    /// Runs a check as if these jobs had given way.
+    /// Runs a check as if these jobs had been preempted.
     pub(super) fn without<T>(&mut self, jobs: &[[u8; 32]], check: impl FnOnce(&Self) -> T) -> T {
         let hashes: Vec<String> = jobs.iter().map(hex::encode).collect();
         let reservations = self.book.set_aside(&hashes);
@@ -53,8 +54,8 @@ impl Engine {
         outcome
     }
 
-    /// Checks an offer as if the younger jobs had given way. If it passes, returns those that have to: as few and as young as
-    /// possible.
+    /// Checks an offer as if all younger jobs were preempted. If it passes, returns the fewest and youngest jobs that
+    /// must be preempted.
     pub(super) fn check_with_precedence<T>(
         &mut self,
         place: Option<Place>,
@@ -71,8 +72,8 @@ impl Engine {
         Ok((passed, in_the_way))
     }
 
-    /// Releases these jobs' reservations for an older job. The aggregator hears that this node is busy, and offers them again
-    /// later; their approvals stay valid.
+    /// Releases these jobs' reservations for an older job. The aggregator is told that this node is busy, and offers
+    /// them again later; their approvals stay valid.
     pub(super) fn give_way(
         &mut self,
         now: &Now,

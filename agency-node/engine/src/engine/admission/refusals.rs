@@ -1,24 +1,25 @@
-//! Which refusals are news: an aggregator that offers again and again fills no disk.
+//! Deduplicates and rate-limits audit events about offers, so that an aggregator cannot fill the disk by repeating
+//! them.
 
 use std::collections::BTreeMap;
 
 use super::deferral::Deferral;
 use crate::engine::Now;
 
-/// Entries about offers that an hour may bring.
+/// Maximum number of audit events about offers per hour.
 const MOST_AN_HOUR: u32 = 100;
 
-/// Bytes that jobs may leave on this disk in an hour without having released anything: these cost the aggregator no
-/// budget, and by a policy or an approved study nobody is asked about them. A thousand and more of the usual ones.
+/// Maximum bytes per hour that jobs without any release may leave on disk. Such jobs cost no budget, and may be
+/// approved automatically or by a study. The limit allows more than a thousand typical jobs.
 pub(crate) const MOST_UNPAID: usize = 16 << 20;
 
-/// Offers that are remembered.
+/// Maximum number of offers that are remembered.
 const MOST_KNOWN: usize = 1000;
 
-/// What was said about offers since the daemon started.
+/// The outcomes and rate limits of offers since the daemon started.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
-    /// What was said last about each; `None` if it was only seen.
+    /// The last logged outcome of each offer. `None` if it was only seen.
     said: BTreeMap<[u8; 32], Option<String>>,
     hour: String,
     noted: u32,
@@ -38,12 +39,13 @@ impl Refusals {
         new
     }
 
-    /// Whether this is another outcome than the last one that was noted of this offer.
+    /// Returns whether this outcome differs from the last one logged for the offer.
     fn is_news(&self, job: &[u8; 32], deferral: &Deferral) -> bool {
         self.said.get(job).and_then(Option::as_ref) != Some(&outcome(deferral))
     }
 
-    /// The words for an entry about an outcome, if it is news and there is room. One that finds no room stays news.
+    /// Returns the text of an audit event if the outcome is new and the rate limit allows it. A suppressed outcome
+    /// still counts as new.
     pub(crate) fn note(&mut self, now: &Now, job: [u8; 32], deferral: &Deferral) -> Option<String> {
         if !self.is_news(&job, deferral) || !self.may_note(now) {
             return None;
@@ -55,13 +57,13 @@ impl Refusals {
         Some(self.with_left_out(&deferral.local))
     }
 
-    /// Whether this hour still has room for an entry.
+    /// Whether the hourly limit allows another audit event.
     pub(crate) fn has_room(&mut self, now: &Now) -> bool {
         self.begin_hour(now);
         self.noted < MOST_AN_HOUR
     }
 
-    /// The same, and counts the entry as written or as left out.
+    /// Returns whether the rate limit allows an event, and counts it as written or suppressed.
     pub(crate) fn may_note(&mut self, now: &Now) -> bool {
         let room = self.has_room(now);
         self.noted += u32::from(room);
@@ -69,13 +71,13 @@ impl Refusals {
         room
     }
 
-    /// Notes that a job has ended without having released anything, and left so many bytes.
+    /// Records the bytes left by a job that ended without any release.
     pub(crate) fn note_unpaid(&mut self, now: &Now, bytes: usize) {
         self.begin_hour(now);
         self.unpaid = self.unpaid.saturating_add(bytes);
     }
 
-    /// Whether this hour still has room for a job.
+    /// Whether the hourly limit allows another job.
     pub(crate) fn may_begin(&mut self, now: &Now) -> bool {
         self.begin_hour(now);
         self.unpaid < MOST_UNPAID
@@ -90,7 +92,7 @@ impl Refusals {
         }
     }
 
-    /// The words, with the number of entries that found no room before them.
+    /// Appends the number of events that were suppressed before this one.
     fn with_left_out(&mut self, words: &str) -> String {
         match std::mem::take(&mut self.left_out) {
             0 => words.to_owned(),

@@ -1,6 +1,6 @@
-//! Whether there is room for one more job that trains: by their number, their memory and disk, and the budget.
+//! Checks the capacity for another training job: slots, memory, disk and budget.
 //!
-//! What is in the way ends by itself, so the answer is *busy*, and the aggregator asks again. Public numbers only.
+//! The blocking jobs will end, so the reply is *busy* and the aggregator retries. Only public numbers are used.
 
 use tributary_job::Job;
 use tributary_wire::session::RefusalCode;
@@ -9,18 +9,19 @@ use super::deferral::Deferral;
 use crate::engine::Engine;
 use crate::policy::{Refusal, resources};
 
-/// What a job in progress is called where another one has to wait: whoever submitted that may be outside its project.
+/// Returns the name under which a blocking job is reported. A project's job is not named, because the waiting job's
+/// submitter may be outside the project.
 pub(crate) fn told(job: &Job) -> &str {
     if job.spec().project.is_some() { "(of a project)" } else { &job.spec().name }
 }
 
 impl Engine {
-    /// How many jobs that train this node takes at once.
+    /// Returns the maximum number of concurrent training jobs.
     pub fn takes_at_once(&self) -> u32 {
         self.setup.policy.max_training_jobs
     }
 
-    /// Refuses a job that trains if as many are in progress as the policy allows.
+    /// Refuses a training job if all slots are in use.
     pub(crate) fn check_number(&self, job: &Job) -> Result<(), Refusal> {
         let held = &self.jobs.training;
         if job.spec().is_question() || held.len() < self.takes_at_once() as usize {
@@ -29,8 +30,8 @@ impl Engine {
         Err(self.busy())
     }
 
-    /// The same, and if it does not fit beside them. Each counts with all that it needs in a round: the aggregator may let
-    /// their attempts overlap.
+    /// Refuses a training job if slots, memory or disk are insufficient. Each job counts with its peak needs, because
+    /// attempts may overlap.
     pub(crate) fn check_room(&self, job: &Job) -> Result<(), Refusal> {
         self.check_number(job)?;
         if job.spec().is_question() {
@@ -58,11 +59,11 @@ impl Engine {
         Ok(())
     }
 
-    /// Puts off a refusal that may be for lack of budget, the dataset's, a study's or a project's, while another job that
-    /// trains may have a reservation there: what that leaves unused comes back.
+    /// Turns a refusal that may be due to the budget of a dataset, study or project into *busy* while another training
+    /// job may hold a reservation there, since its unused part will be freed.
     ///
-    /// Whether it is put off follows from the code and the manifests alone. So it tells neither which datasets share an
-    /// account nor which of a code's causes it is.
+    /// The decision depends only on the refusal code and the manifests, so it reveals neither which datasets share an
+    /// account nor the cause behind the code.
     pub(crate) fn unless_reserved(&self, job: &Job, refusal: Deferral) -> Deferral {
         let is_in_the_way = |held: &Job| match refusal.code {
             RefusalCode::BudgetSpent => true,
@@ -75,7 +76,7 @@ impl Engine {
         {
             return refusal;
         }
-        let local = format!("{}. This is decided when the job in progress is over", refusal.local);
+        let local = format!("{}. This is decided when the job in progress ends", refusal.local);
         Deferral { local, ..self.busy().into() }
     }
 

@@ -1,35 +1,35 @@
-//! An offer whose dataset cannot be read just then: its file is being replaced, or its drive is away for a moment. Nobody
-//! offers a job again that was refused for good, so it is tried again a few times before that.
+//! Retries for an offer whose dataset is briefly unreadable, for example while its file is replaced or its drive is
+//! offline. A refused job is never offered again, so the node retries a few times before refusing.
 
 use time::{Duration, OffsetDateTime};
 
 /// Pause after the first failure; each further one doubles it.
 const FIRST_PAUSE: Duration = Duration::seconds(5);
 
-/// The longest pause. After that the job is refused: the others wait.
+/// Maximum retry delay. After that the job is refused, because the other agencies are waiting.
 const LONGEST_PAUSE: Duration = Duration::seconds(20);
 
-/// When a dataset is read again for an offer.
+/// The schedule for retrying to read an offer's dataset.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Unread {
     pause: Duration,
-    /// Counted from the first look after the failure, as reading may take long.
+    /// Time of the next retry. The delay starts at the first check after the failure, because reading may take long.
     due: Option<OffsetDateTime>,
 }
 
 impl Unread {
-    /// After a failure, and those `before`; `None` if there were enough.
+    /// Returns the schedule after another failure, or `None` if the retries are exhausted.
     pub(crate) fn after(before: Option<Self>) -> Option<Self> {
         let pause = before.map_or(FIRST_PAUSE, |before| before.pause + before.pause);
         (pause <= LONGEST_PAUSE).then_some(Self { pause, due: None })
     }
 
-    /// For an offer that lacks a public file: it is looked for again and again, for as long as the job waits.
+    /// Returns a schedule that polls for a missing public file for as long as the job waits.
     pub(crate) fn polling() -> Self {
         Self { pause: FIRST_PAUSE, due: None }
     }
 
-    /// Whether it is time.
+    /// Returns whether the next retry is due.
     pub(crate) fn is_due(&mut self, now: Option<OffsetDateTime>) -> bool {
         now.is_none_or(|now| now >= *self.due.get_or_insert(now + self.pause))
     }

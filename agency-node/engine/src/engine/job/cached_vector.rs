@@ -1,28 +1,29 @@
-//! The vector of a round without noise, until the round is certified. If the round has to be repeated, the same vector
-//! goes again and nothing is computed.
+//! Caches the vector of a round without noise until the round is certified, so that a repeated round resends it without
+//! recomputation.
 //!
-//! In memory alone, as everything secret of a round. After a restart it is made again: all that is random in it follows
-//! from the round, so it comes out the same, bit for bit; if it does not, the book refuses it. Knows no masks.
+//! Like all round secrets, the vector is only in memory. After a restart it is recomputed from the round's seed and is
+//! bit-identical; otherwise the budget ledger rejects it. This module is independent of masking.
 
 use zeroize::Zeroizing;
 
-/// A vector that may have left.
+/// A vector that may already have been sent.
 pub(in crate::engine) struct CachedVector {
-    /// What all that is random in it follows from: this node's key, the job and the state before the round.
+    /// The seed of the round's randomness, derived from this node's key, the job and the state before the round.
     pub(in crate::engine) seed: [u8; 32],
     /// The round.
     pub(in crate::engine) round: u32,
-    /// Version of the dataset that it is made of. Of another one it would be another vector, which may not follow.
+    /// The dataset version from which the vector was computed. Another version would give a different vector, which
+    /// must not be sent.
     pub(in crate::engine) dataset: String,
     /// Its lanes before masking, packed.
     pub(in crate::engine) lanes: Zeroizing<Vec<u8>>,
-    /// What the agency keeps for itself if it is in a certified sum.
+    /// The client state that applies if the vector is in a certified sum.
     pub(in crate::engine) client_state: Option<Vec<f32>>,
-    /// Its name in the book.
+    /// The vector's keyed digest in the budget ledger.
     pub(in crate::engine) name: String,
 }
 
-// Derived from records.
+// The contents are derived from records, so they are omitted.
 impl std::fmt::Debug for CachedVector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("CachedVector").field("round", &self.round).finish_non_exhaustive()
@@ -44,7 +45,7 @@ mod tests {
         let mut federation = Federation::new(&job_without_noise()).accepted();
         let (facts, everybody) = (federation.agree(1), NodeSet::full(5));
         federation.attempt(0, &facts, everybody.clone());
-        // Whatever is computed now comes out otherwise.
+        // Change the data so that a recomputation would give a different vector.
         let other = Dataset::read_tolerant(&b"x,y\n8,1\n7,0\n"[..], &federation.job.spec().data);
         let input = &mut federation.engines[0].jobs.training[0].input;
         let Input::Records { data, .. } = input else { panic!("a job that trains") };
@@ -56,7 +57,7 @@ mod tests {
         };
         let [first, second] = &vectors(&federation)[..] else { panic!("two uploads") };
         assert_eq!(first, second);
-        // Of another version of the dataset the old vector is not taken, and no other one may leave in this round.
+        // After a dataset change the cached vector is not reused, and no different vector may be sent in this round.
         federation.engines[0].jobs.training[0].dataset_version = "v2".into();
         federation.attempt(2, &facts, everybody);
         assert!(federation.reports.contains(&(0, ReportCode::AttemptSpent)));

@@ -1,26 +1,24 @@
-//! What an agency keeps for itself from round to round of a job: its control variate c_i of SCAFFOLD
-//! (Karimireddy et al. 2020, Algorithm 1), or the tensors that stay at the agencies
-//! (`training.personal`). Its value after the certified rounds, and the value that a vector under way
-//! would give it.
+//! The client state that an agency keeps between rounds: its SCAFFOLD control variate c_i (Karimireddy et al. 2020,
+//! Algorithm 1) or its personalised tensors (`training.personal`). It holds the value after the certified rounds and a
+//! pending update.
 //!
-//! It follows certified rounds alone, as the shared state does: a vector that is in no certified sum moves
-//! neither. What a vector would make of it is durable before the vector leaves, since a process that dies
-//! after that cannot make it again, and a certificate that arrives later still says whether the vector
-//! counted. It is derived from records and never leaves the node. Must not know records, a trainer or how
-//! it is computed: that is in `contribution`.
+//! Like the shared state, it changes only with certified rounds. The pending update is persisted before the vector is
+//! sent, because a process that crashes afterwards cannot recompute it, while a later certificate still shows whether
+//! the vector counted. The client state is derived from records and never leaves the node. This module must not depend
+//! on records or trainers; `contribution` computes the values.
 
 use tributary_secagg::{Digest, NodeIndex, ResultQc};
 use zeroize::Zeroizing;
 
 use crate::engine::Secret;
 
-/// What is kept for one job.
+/// The client state of one job.
 pub(in crate::engine) struct ClientState {
     value: Vec<f32>,
     pending: Option<Pending>,
 }
 
-/// What the last vector that may have left would make of it.
+/// The update that belongs to the last vector that may have been sent.
 struct Pending {
     round: u32,
     context: Digest,
@@ -30,7 +28,7 @@ struct Pending {
 const MAGIC: &[u8; 8] = b"TRBCTRL1";
 
 impl ClientState {
-    /// Before the first round.
+    /// Creates the client state before the first round.
     pub(in crate::engine) fn new(value: Vec<f32>) -> Self {
         Self { value, pending: None }
     }
@@ -40,13 +38,13 @@ impl ClientState {
         &self.value
     }
 
-    /// A vector is about to leave that makes it this, if it is in the round's certified sum.
+    /// Records the value that applies if the vector about to be sent is in the round's certified sum.
     pub(in crate::engine) fn propose(&mut self, round: u32, context: Digest, value: Vec<f32>) {
         self.pending = Some(Pending { round, context, value });
     }
 
-    /// A state of `completed` rounds is certified: what waited for its last round is decided. The
-    /// certificate names the attempt and the agencies whose vectors are in the sum.
+    /// Applies or discards the pending update once the state after `completed` rounds is certified. The certificate
+    /// names the attempt and its survivors.
     pub(in crate::engine) fn settle(
         &mut self,
         completed: u32,
@@ -60,13 +58,13 @@ impl ClientState {
         }
     }
 
-    /// The round of a vector of which this node cannot tell any more whether it counted: the job is at
-    /// a later round and the certificate of that one was never seen.
+    /// Returns the round of a pending update whose fate is unknown, because the job has advanced and that round's
+    /// certificate was never seen.
     pub(in crate::engine) fn undecided(&self, completed: u32) -> Option<u32> {
         self.pending.as_ref().map(|pending| pending.round).filter(|round| *round < completed)
     }
 
-    /// Its bytes for the node's own database, little endian.
+    /// Encodes the client state for the node's database, in little-endian order.
     pub(in crate::engine) fn encode(&self) -> Secret {
         let vectors = 1 + usize::from(self.pending.is_some());
         let mut out = Vec::with_capacity(MAGIC.len() + 36 + self.value.len() * 4 * vectors);
@@ -83,8 +81,7 @@ impl ClientState {
         Secret(Zeroizing::new(out))
     }
 
-    /// Reads what [`Self::encode`] wrote for so many parameters; `None` if it is anything
-    /// else.
+    /// Decodes the output of [`Self::encode`] for the given number of parameters. Returns `None` for any other input.
     pub(in crate::engine) fn decode(bytes: &[u8], parameters: usize) -> Option<Self> {
         let vector = parameters.checked_mul(4)?;
         let (value, rest) = bytes.strip_prefix(MAGIC)?.split_at_checked(vector)?;
@@ -126,7 +123,7 @@ mod tests {
         client_state
     }
 
-    /// Over its bytes, as a restart has it.
+    /// Encodes and decodes the client state, as a restart does.
     fn again(client_state: &ClientState) -> ClientState {
         ClientState::decode(&client_state.encode().0, 2).unwrap()
     }
@@ -152,7 +149,7 @@ mod tests {
         }
     }
 
-    /// A certificate of a later round says nothing of this one: the node must not guess.
+    /// A later round's certificate does not determine this round's outcome, so the node must not guess.
     #[test]
     fn a_round_whose_certificate_was_never_seen_stays_undecided() {
         let mut client_state = waiting();

@@ -18,13 +18,13 @@ pub(in crate::engine) struct Keys {
     /// Keys with every peer of the newest complete epoch, confirmed.
     pub(in crate::engine) ready: Option<Box<NodeEpoch>>,
     pending: Option<Pending>,
-    /// The newest epoch and restart that this node has answered, whatever became of it: one number
-    /// never gets two coins. Durable before the answer is sent.
+    /// The latest epoch and restart that this node has answered, regardless of the outcome, so that it never flips two
+    /// coins for one number. It is persisted before the answer is sent.
     pub(in crate::engine) answered: Option<(u32, u8)>,
 }
 
 impl ActiveJob {
-    /// Whether keys are there and nothing is under way.
+    /// Returns whether the job has keys and no protocol step is in progress.
     pub(in crate::engine) fn is_quiet(&self) -> bool {
         self.keys.ready.is_some() && !self.is_under_way()
     }
@@ -35,25 +35,25 @@ impl ActiveJob {
     }
 }
 
-/// A newer epoch on its way.
+/// A key agreement in progress.
 struct Pending {
     /// Context of its messages.
     context: Digest,
     stage: Stage,
 }
 
-/// How far the agreement is.
+/// The stage of a key agreement.
 enum Stage {
-    /// Own keys are sent.
+    /// This node has sent its keys.
     Hello(Box<NodeEpochHello>),
-    /// It is known who is in the epoch.
+    /// The epoch's members are known.
     Peers(Box<NodeEpochPeers>),
     /// Ciphertexts are sent.
     Kem(Box<NodeEpochKem>),
 }
 
 impl Keys {
-    /// What was agreed on and answered before a restart.
+    /// Restores the keys and the last answered epoch after a restart.
     pub(in crate::engine) fn restored(
         keys: Option<NodeEpoch>,
         answered: Option<(u32, u8)>,
@@ -84,11 +84,11 @@ impl ActiveJob {
         start: &EpochStart,
         out: &mut Vec<Output>,
     ) -> Result<(), Fault> {
-        // Before anything changes: a forged start must not even end a pending agreement. It also
-        // bounds epochs and restarts: without an end this node would make keys for ever, and
-        // whoever opens its coin last could throw it as often as it likes.
+        // Verify first, so that a forged start cannot even cancel a pending agreement. Verification also limits epochs
+        // and restarts. Otherwise this node could be made to generate keys indefinitely, and the party that reveals
+        // its coin last could retry the coin flip at will.
         start.verify(self.job.roster())?;
-        // Epochs and their restarts only go up: an old one would bring old keys back.
+        // Epoch and restart numbers must increase, since replaying an old one would restore old keys.
         let number = (start.epoch, start.restart);
         let held = self.epoch_number().is_some_and(|held| held >= start.epoch);
         if held || self.keys.answered.is_some_and(|newest| newest >= number) {
@@ -106,7 +106,7 @@ impl ActiveJob {
     }
 
     fn epoch_step(&mut self, message: ServerMessage, out: &mut Vec<Output>) -> Result<(), Fault> {
-        let late = || Output::Note("a key-agreement message out of turn; ignored".into());
+        let late = || Output::Note("a key-agreement message out of order; ignored".into());
         let context = message.context();
         let Some(pending) = self.keys.pending.take_if(|p| p.context == context) else {
             out.push(late());

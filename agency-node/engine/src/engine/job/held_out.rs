@@ -1,9 +1,9 @@
-//! The table by which a job holds records out: the one that its first release about some of them was made of.
+//! Pins the table that defines a job's holdout split, from the first release that uses only one side of it.
 //!
-//! Such a job costs what it tells of held-out units or what it tells of the others, and not the sum
-//! (`dp/src/budget/part.rs`). That holds as long as nobody moves from one part into the other. The part of a unit follows
-//! from what is in it, so a table that is read again has to be the same one: the same bytes, or the same rows of a
-//! database, which this software reads in the same way. Else the job ends here. Knows no budget.
+//! Such a job costs the larger of its losses on held-out and on training units, not their sum
+//! (`dp/src/budget/part.rs`). That is valid only while no unit changes sides. A unit's side depends on its contents, so
+//! a reloaded table must be identical: the same bytes or database rows, read in the same way. Otherwise the job ends at
+//! this node. This module is independent of the budget.
 
 use tributary_wire::session::RefusalCode;
 
@@ -12,17 +12,18 @@ use crate::engine::admission::deferral::Deferral;
 use crate::engine::input::Input;
 use crate::policy::Refusal;
 
-/// What a job holds on to.
+/// The table to which a job is pinned.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct HeldOut {
-    /// Names the table; `None` before there was such a release.
+    /// The table's fingerprint. `None` before the first release that depends on the split.
     table: Option<String>,
-    /// Whether there is another one by now.
+    /// Whether the table has changed since.
     changed: bool,
 }
 
 impl ActiveJob {
-    /// Holds on to the table in memory before the first charge that counts on it; its name, if this is that one.
+    /// Pins the loaded table before the first charge that depends on the split, and returns its fingerprint on that
+    /// occasion only.
     pub(in crate::engine) fn hold_on_to_table(&mut self) -> Option<String> {
         let kind = self.running.as_ref()?.kind();
         let is_about_a_part = !self.cost.as_ref()?.releases.get(&kind)?.part.is_all();
@@ -33,52 +34,52 @@ impl ActiveJob {
         self.held_out.table.clone()
     }
 
-    /// Whether the job cannot go on with another table.
+    /// Returns whether the job is pinned to its table.
     pub(in crate::engine) fn holds_on_to_table(&self) -> bool {
         self.held_out.table.is_some()
     }
 
-    /// Compares what was read after a restart with the table that the job holds on to, by its name.
+    /// Compares the table loaded after a restart with the pinned fingerprint.
     pub(in crate::engine) fn compare_table(&mut self, table: Option<String>) {
         let changed = table.is_some() && self.table() != table;
         self.held_out = HeldOut { table, changed };
     }
 
-    /// Takes note that another table was approved; whether the job ends instead of reading it.
+    /// Records that a different table was approved. Returns whether the job must end instead of loading it.
     pub(in crate::engine) fn gives_up_table(&mut self) -> bool {
         self.held_out.changed = self.holds_on_to_table();
         self.held_out.changed
     }
 
-    /// Refuses to go on with another table.
+    /// Refuses to continue if the pinned table has changed.
     pub(in crate::engine) fn check_table(&self) -> Result<(), Deferral> {
         if !self.held_out.changed {
             return Ok(());
         }
         let local = format!(
-            "the dataset {} has changed since the job began with it. What the job costs counts on it that nobody is held \
-             out in one round and trained on in another, so it cannot go on here. The others go on if they are enough; a \
-             new job reads the dataset as it is now",
+            "the dataset {} has changed since the job began with it. The job's privacy cost assumes that no record \
+             is held out in one round and trained on in another, so it cannot continue here. The other agencies \
+             continue if enough remain; a new job reads the dataset as it is now",
             self.manifest().spec.dataset
         );
         Err(Deferral { local, ..Refusal::new(RefusalCode::DatasetChanged, "").into() })
     }
 
-    /// Adds to a reason to wait for a data steward what approving another table would do; `now` is the dataset's present
-    /// version.
+    /// Appends the consequence of approving a changed table to a deferral. `current_version` is the dataset's version
+    /// now.
     pub(in crate::engine) fn warn_of_other_table(&self, why: Deferral, now: &str) -> Deferral {
         if !self.holds_on_to_table() || now == self.dataset_version {
             return why;
         }
         let local = format!(
-            "{}. This job can go on with the dataset alone that it began with: put that back, and the approval holds \
-             again. If the changed one is approved, the job ends here",
+            "{}. This job can only continue with the dataset that it began with: restore it, and the approval is \
+             valid again. If the changed one is approved, the job ends here",
             why.local
         );
         Deferral { local, ..why }
     }
 
-    /// Names the table in memory. The version is salted, so that nobody else can try out tables.
+    /// Returns the fingerprint of the loaded table. The version is salted, so other parties cannot test guesses.
     fn table(&self) -> Option<String> {
         let Input::Records { data, .. } = &self.input else { return None };
         let parts = [self.dataset_version.as_bytes(), &data.places_hash()];

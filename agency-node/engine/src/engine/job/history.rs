@@ -1,10 +1,9 @@
-//! The aggregator's signed statement of where its record of the job ends, kept by every agency.
+//! Checkpoints: the aggregator's signatures on the head of a job log, which every agency stores.
 //!
-//! Whoever keeps a checkpoint can tell later whether the record that is shown then goes through it. A
-//! checkpoint that goes back, or names another entry at the same place, contradicts what was signed
-//! before: the history was rewritten, or restored from a backup. This node then takes no part in the job, and says
-//! so: for good where an entry was exchanged, and until the record goes as far again where it is only shorter. Every
-//! contradiction is kept.
+//! A stored checkpoint shows later whether a presented log contains it. A checkpoint that is shorter, or has a
+//! different entry at the same position, contradicts an earlier one: the log was rewritten or restored from a backup.
+//! This node then stops participating and reports why. It stops permanently if an entry was replaced, and otherwise
+//! until the log regains its length. Every conflict is stored.
 
 use std::collections::BTreeMap;
 
@@ -15,28 +14,28 @@ use super::ActiveJob;
 use crate::book::Book;
 use crate::engine::{Engine, Output, Record};
 
-/// A checkpoint as it is kept.
+/// A stored checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredCheckpoint {
-    /// Entries of the record.
+    /// Number of entries in the job log.
     pub length: u64,
-    /// Hash of the last one.
+    /// Hash of the last job log entry.
     pub head: [u8; 32],
     /// The aggregator's signature over job, length and head.
     pub signature: [u8; 64],
-    /// What it contradicts, if it does.
+    /// Description of the conflict, if the checkpoint contradicts another.
     pub conflict: Option<String>,
 }
 
-/// What is known of a record.
+/// The checkpoints of one job log.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct History {
     newest: Option<(u64, [u8; 32])>,
-    /// All that were signed and contradict nothing: heads by length.
+    /// The heads of all consistent checkpoints, by log length.
     signed: BTreeMap<u64, [u8; 32]>,
-    /// Why the record is not believed any more.
+    /// The reason why the log is permanently distrusted.
     broken: Option<String>,
-    /// Why it is not believed until it goes as far again as it did.
+    /// The reason why the log is distrusted until it regains its length.
     shorter: Option<String>,
 }
 
@@ -56,17 +55,17 @@ impl History {
         Self { newest, signed, broken, shorter }
     }
 
-    /// Why this node takes no part.
+    /// Returns the reason why this node does not participate, if any.
     pub(in crate::engine) fn objection(&self) -> Option<&String> {
         self.broken.as_ref().or(self.shorter.as_ref())
     }
 
-    /// Whether another entry was signed at the same place.
+    /// Whether `new` signs a different entry at the same position of the job log.
     fn exchanges(&self, new: &Checkpoint) -> bool {
         self.signed.get(&new.length).is_some_and(|head| *head != new.head)
     }
 
-    /// What a new checkpoint contradicts; `None` if nothing.
+    /// Describes the conflict between a new checkpoint and earlier ones, if any.
     fn conflict(&self, new: &Checkpoint) -> Option<String> {
         let (length, head) = self.newest?;
         if new.length > length || (new.length == length && new.head == head) {
@@ -74,9 +73,9 @@ impl History {
         }
         let at = if self.exchanges(new) { "another entry at" } else { "only" };
         Some(format!(
-            "the aggregator signed a record of {length} entries ending in {}, and now {at} {}, ending \
-             in {}: its history was rewritten or restored from a backup. Keep both (`agency-node job \
-             checkpoints`) and ask the central team",
+            "the aggregator signed a job log of {length} entries ending in {}, and now {at} {}, ending in {}: its \
+             history was rewritten or restored from a backup. Keep both (`agency-node job checkpoints`) and ask the \
+             central team",
             hex::encode(head),
             new.length,
             hex::encode(new.head)
@@ -85,8 +84,8 @@ impl History {
 }
 
 impl ActiveJob {
-    /// Whether this node's own book knows of the newest certified round, if its vector is in that sum.
-    /// If not, the whole data directory is an older one: then nobody here can tell what was released.
+    /// Checks that the budget ledger has a charge for the latest certified round if this node is among its survivors.
+    /// If not, the data directory was rolled back and past releases are unknown.
     pub(in crate::engine) fn compare_with_book(&mut self, book: &Book, out: &mut Vec<Output>) {
         if !self.certificate.as_ref().is_some_and(|qc| qc.survivors.contains(self.me)) {
             return;
@@ -96,24 +95,23 @@ impl ActiveJob {
             return;
         }
         let why = format!(
-            "a quorum has certified that this agency's vector is in the sum of round {round}, and the \
-             budget book here does not know of it: the data directory was restored from a backup that \
-             is older. Nothing more is released in this job. Stop the node and bring the book forward \
-             from its newest export (`agency-node budget recover --export FILE`), or give the budgets \
-             up (`agency-node budget recover --write-off`)"
+            "a quorum has certified that this agency's vector is in the sum of round {round}, and this node's budget \
+             ledger does not record it: the data directory was restored from an older backup. Nothing more is \
+             released in this job. Stop the node and recover the ledger from its newest export (`agency-node budget \
+             recover --export FILE`), or write off the budgets (`agency-node budget recover --write-off`)"
         );
         out.push(Output::Note(why.clone()));
         self.history.broken = Some(why);
     }
 }
 
-/// The round that led to a state of so many rounds.
+/// Returns the round that produced the state after `completed` rounds.
 fn qc_round(completed: u32) -> u32 {
     completed.saturating_sub(1)
 }
 
 impl Engine {
-    /// Takes up the checkpoints that were kept of a job in progress.
+    /// Loads the stored checkpoints of a job in progress.
     pub fn load_checkpoints(&mut self, job: &[u8; 32], kept: Vec<StoredCheckpoint>) {
         if let Some(job) = self.jobs.get_mut(job) {
             job.history = History::of(&kept);

@@ -1,4 +1,4 @@
-//! The job a node is in, with its state, keys and what it computes from.
+//! A job in progress at this node, with its state, keys and input data.
 
 mod cached_vector;
 pub(super) mod client_state;
@@ -38,24 +38,23 @@ pub struct ActiveJob {
     pub(super) me: NodeIndex,
     pub(super) keys: Keys,
     pub(super) state: ModelState,
-    /// Whether the state is one that a round can begin from.
+    /// Whether the job's initial state has arrived.
     pub(super) initial_state: InitialState,
     pub(super) certificate: Option<ResultQc>,
     pub(super) running: Option<Running>,
     pub(super) transfer: Option<Transfer>,
     pub(super) input: Input,
     pub(super) noise_pool: NoisePool,
-    /// What the agency keeps for itself: its control variate, where the job trains with SCAFFOLD, or the
-    /// tensors that stay at the agencies.
+    /// The agency's SCAFFOLD control variate or personalised tensors, if the job has them.
     pub(super) client_state: Option<ClientState>,
-    /// What the whole job may cost, and one attempt of each kind; `None` without noise.
+    /// The maximum cost of the job and of each kind of attempt. `None` without noise.
     pub(super) cost: Option<JobCost>,
     /// Version of the dataset that was read.
     pub(super) dataset_version: String,
     pub(super) held_out: HeldOut,
-    /// What the aggregator was told last that this agency takes part with.
+    /// The source statement that was last sent to the aggregator.
     pub(super) source: Option<Source>,
-    /// Epsilon that it plans for; `None` in mode `none`.
+    /// The planned epsilon. `None` in mode `none`.
     pub(super) epsilon: Option<f64>,
     pub(super) history: History,
     pub(super) obstacles: Obstacles,
@@ -63,14 +62,15 @@ pub struct ActiveJob {
     pub(super) rank: Option<u64>,
 }
 
-/// Epsilon that a job plans for: `None` in mode `none`, infinite if it cannot be stated. Worth keeping.
+/// Returns a job's planned epsilon: `None` in mode `none`, and infinite if it cannot be computed. Callers should cache
+/// the result.
 pub(super) fn planned_epsilon(plan: &Plan) -> Option<f64> {
     plan.epsilon().map_or(Some(f64::INFINITY), |found| found.map(|e| e.epsilon))
 }
 
 impl ActiveJob {
-    /// Reads the dataset for a job that the policy allows. `hidden` are columns that no question may read. Without a
-    /// trainer one is made, if the job needs one.
+    /// Loads the dataset for a job that the policy allows. `hidden` lists the columns that no query may read. A trainer
+    /// is created if the job needs one and none is given.
     pub(super) fn prepare(
         setup: &Setup,
         job: Job,
@@ -109,7 +109,7 @@ impl ActiveJob {
         })
     }
 
-    /// Reads the dataset again, which has changed.
+    /// Reloads the dataset after a change.
     pub(super) fn reload_dataset(
         &mut self,
         setup: &Setup,
@@ -120,7 +120,7 @@ impl ActiveJob {
         Ok(())
     }
 
-    /// Takes a stored job up again.
+    /// Restores a job from its stored state.
     pub(super) fn restore(setup: &Setup, stored: &StoredJob) -> Result<Self, RestoreError> {
         let job = Job::from_canonical(&stored.manifest)?;
         if job.spec().query.is_some() {
@@ -137,8 +137,8 @@ impl ActiveJob {
             let found = stored.client_state.as_deref();
             match found.map(|bytes| ClientState::decode(bytes, client_state.value().len())) {
                 Some(Some(kept)) => *client_state = kept,
-                // The two are written together: going on as if nothing were learnt would bias every later
-                // round.
+                // The state and client state are written together. Continuing with a fresh client state would bias
+                // every later round.
                 None if stored.state.is_none() => {}
                 _ => return Err(RestoreError::ClientState),
             }
@@ -154,8 +154,8 @@ impl ActiveJob {
     /// Adopts a state whose hash a result quorum has signed.
     pub(super) fn adopt(&mut self, state: &[u8], certificate: &[u8]) -> Result<(), TransferError> {
         let (state, certificate) = self.job.certified(state, certificate)?;
-        // A node never goes back: an older state, however well signed, would repeat rounds. Nor
-        // sideways: two attempts of one round may both have found a quorum.
+        // Reject an older state, which would repeat rounds. Also reject a different state of the same round, since two
+        // attempts may both have reached a quorum.
         let same = certificate.state_hash == self.state.hash(&self.job.hash());
         if state.completed < self.state.completed
             || (state.completed == self.state.completed && self.certificate.is_some() && !same)
@@ -168,8 +168,7 @@ impl ActiveJob {
         Ok(())
     }
 
-    /// Moves what the agency keeps for itself as the newest certificate says; its bytes, to be stored
-    /// together with the state.
+    /// Updates the client state according to the latest certificate, and returns its bytes to be stored with the state.
     pub(super) fn settle_client_state(&mut self) -> Option<Secret> {
         let client_state = self.client_state.as_mut()?;
         if let Some(certificate) = &self.certificate {
@@ -203,7 +202,7 @@ impl ActiveJob {
         &self.state
     }
 
-    /// Phase of the running round, in words.
+    /// Describes the phase of the running round.
     pub fn phase(&self) -> String {
         match &self.running {
             Some(running) => running.phase(),
@@ -238,12 +237,12 @@ impl ActiveJob {
         Limits::for_members(self.job.roster().size())
     }
 
-    /// Whether an attempt runs that is not paid for yet.
+    /// Returns whether a running attempt has yet to be charged.
     pub(super) fn may_charge(&self) -> bool {
         self.running.as_ref().is_some_and(|running| !running.charged)
     }
 
-    /// Whether an attempt runs that is paid for.
+    /// Returns whether the running attempt has been charged.
     pub(super) fn has_paid(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.charged)
     }
@@ -254,7 +253,7 @@ impl ActiveJob {
         self.transfer = None;
     }
 
-    /// Gives the attempt up: the aggregator gets a code, the log the words.
+    /// Abandons the attempt, sending a code to the aggregator and the details to the local log.
     pub(super) fn report(&mut self, code: ReportCode, local: &str, out: &mut Vec<Output>) {
         let number = match &self.running {
             Some(running) => running.number(),
@@ -263,7 +262,7 @@ impl ActiveJob {
         self.report_of(number, code, local, out);
     }
 
-    /// Gives up an attempt by its number, also one that could not be opened.
+    /// Abandons the attempt with this number, even if it could not be opened.
     pub(super) fn report_of(
         &mut self,
         (round, attempt): (u32, u16),
@@ -277,7 +276,7 @@ impl ActiveJob {
     }
 }
 
-/// This agency's place in a job, and the dataset that it asks for.
+/// Returns this agency's roster index and the job's dataset.
 pub(super) fn place<'a>(
     setup: &'a Setup,
     job: &Job,
@@ -299,7 +298,7 @@ pub(super) fn place<'a>(
     Ok((NodeIndex(me), source))
 }
 
-/// What the whole job may cost; `None` without noise.
+/// Returns a job's maximum cost, or `None` if it has no noise.
 pub fn job_cost(job: &Job) -> Result<Option<JobCost>, Refusal> {
     let (spec, plan) = (job.spec(), job.plan());
     let Some(privacy) = &plan.privacy else { return Ok(None) };
@@ -321,7 +320,7 @@ pub(super) fn samplers(plan: &Plan) -> Result<Vec<DiscreteGaussian>, Refusal> {
     releases.flat_map(both).collect::<Result<_, DpError>>().map_err(unsupported)
 }
 
-/// The plan's public numbers are outside what the accountant or the sampler serve.
+/// Builds the refusal for a plan whose public numbers the accountant or sampler does not support.
 fn unsupported(error: DpError) -> Refusal {
     Refusal::new(RefusalCode::Unsupported, error.to_string())
 }

@@ -1,10 +1,12 @@
-//! Noise for the next attempt, drawn between rounds.
+//! The noise pool, which samples the next attempt's noise between rounds.
 //!
-//! How long drawing takes depends a little on what is drawn, so it never happens between a node's commit and its `Ready`.
-//! The reserve is drawn for the same number of survivors as the last attempt. An attempt that needs other noise, or
-//! finds none after a resume, draws before its commit. Either way the next message shows the time of the whole vector and
-//! nothing of a part; for a single count that is one sample, some nanoseconds beside the commit's cryptography. Without noise the vector itself is what the next attempt of the round needs: it is kept here until
-//! the round is over. Knows no records and no masks.
+//! Sampling time depends slightly on the sampled values, so sampling never happens between a node's commit and its
+//! `Ready`. The pool assumes the same number of survivors as in the last attempt. An attempt that needs different
+//! noise, or finds none after a resume, samples before its commit. Either way, the next message reveals only the time
+//! for the whole vector. For a single count that is one sample, a few nanoseconds beside the commit's cryptography.
+//!
+//! In a round without noise, the pool instead caches the vector until the round is over. This module is independent of
+//! records and masks.
 
 use tributary_dp::{DiscreteGaussian, DpError, PreparedNoise, SecretRng};
 use tributary_job::{AttemptKind, Operation, OperationPlan};
@@ -12,11 +14,10 @@ use tributary_job::{AttemptKind, Operation, OperationPlan};
 use super::ActiveJob;
 use super::cached_vector::CachedVector;
 
-/// What is there for the next attempt. Up to four bytes a parameter stay in memory between rounds.
+/// The noise or cached vector for the next attempt. Up to four bytes a parameter stay in memory between rounds.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct NoisePool {
-    /// At most one vector of noise. It leaves by value and the place is empty then: no vector can be used
-    /// twice, and a vector of one attempt not in another.
+    /// At most one noise vector. It is moved out when used, so it can never be used twice.
     noise: Option<(Purpose, PreparedNoise)>,
     /// The survivors that the last attempt with a choice was calibrated for.
     last_survivors: Option<u16>,
@@ -24,11 +25,11 @@ pub(in crate::engine) struct NoisePool {
     _usual_samplers: Vec<DiscreteGaussian>,
     /// Keeps the table of the last noise share in memory.
     last_sampler: Option<DiscreteGaussian>,
-    /// The vector of a round without noise, which goes again as it is.
+    /// The vector of a round without noise, which is resent unchanged.
     cached: Option<CachedVector>,
 }
 
-/// What a vector of noise was drawn for: the kind of round, its length, and the bits of sigma.
+/// The parameters of a noise vector: the kind of round, its length, and the bits of sigma.
 type Purpose = (Operation, u32, Option<u64>);
 
 fn purpose(operation: &OperationPlan) -> Purpose {
@@ -41,7 +42,7 @@ impl NoisePool {
         Self { _usual_samplers: samplers, ..Self::default() }
     }
 
-    /// Draws the noise of an attempt with this plan, unless it is there.
+    /// Samples the noise for an attempt with this plan, unless the pool already has it.
     pub(in crate::engine) fn fill(
         &mut self,
         operation: &OperationPlan,
@@ -66,7 +67,7 @@ impl NoisePool {
         self.noise.as_ref().is_some_and(|(drawn_for, _)| *drawn_for == purpose(operation))
     }
 
-    /// The noise for one attempt; `None` if the operation has none. Afterwards none is in reserve.
+    /// Takes the noise for one attempt and leaves the pool empty. Returns `None` if the operation has no noise.
     pub(in crate::engine) fn take(
         &mut self,
         operation: &OperationPlan,
@@ -90,15 +91,14 @@ impl NoisePool {
         self.cached.as_ref().filter(|cached| cached.seed == *seed && cached.dataset == dataset)
     }
 
-    /// Forgets the vector of a round that is over, where so many are.
+    /// Drops the cached vector once its round is completed.
     fn forget(&mut self, completed: u32) {
         _ = self.cached.take_if(|cached| cached.round != completed);
     }
 }
 
 impl ActiveJob {
-    /// Between rounds: makes sure that there is noise for the next attempt. Without randomness there
-    /// is none, which that attempt then reports.
+    /// Fills the noise pool between rounds. If no randomness is available, the next attempt reports the failure.
     pub(in crate::engine) fn prepare_noise(
         &mut self,
         randomness: impl Fn() -> Result<SecretRng, DpError>,
@@ -112,7 +112,7 @@ impl ActiveJob {
         let survivors = self.noise_pool.last_survivors.unwrap_or(plan.thresholds.n);
         let expected = next.for_attempt(AttemptKind::WholeCohort, survivors.into());
         if let Err(problem) = self.noise_pool.fill(&expected, randomness) {
-            tracing::warn!("no noise in reserve: {problem}");
+            tracing::warn!("cannot fill the noise pool: {problem}");
         }
     }
 }
@@ -150,7 +150,7 @@ mod tests {
         assert_eq!(drawn.get(), 1);
         let first = noise_pool.take(&training, randomness).unwrap();
         assert_eq!(drawn.get(), 1);
-        // The place is empty: the next one is drawn.
+        // The pool is empty, so new noise is sampled.
         let second = noise_pool.take(&training, randomness).unwrap();
         assert_eq!(drawn.get(), 2);
         assert_ne!(values(first, 50), values(second, 50));
@@ -170,7 +170,7 @@ mod tests {
         let broken = || Err(DpError::Randomness("no entropy".to_owned()));
         let statistics = operation(Operation::Statistics, 4);
         assert!(noise_pool.take(&statistics, broken).is_err());
-        // What did not fit is gone, not kept for later.
+        // Noise that does not fit the operation is discarded.
         assert!(noise_pool.noise.is_none());
         assert!(noise_pool.take(&statistics.without_noise(), broken).unwrap().is_none());
     }
@@ -215,7 +215,7 @@ mod tests {
         assert_eq!(in_reserve(&federation), [true; 5]);
         let facts = federation.agree(1);
         assert_eq!(in_reserve(&federation), [true; 5]);
-        // The attempt ends with the sum open and no certificate: it still runs, its noise is gone.
+        // The sum is unmasked but not certified, so the attempt is still running and its noise is consumed.
         federation.attempt(0, &facts, NodeSet::full(5));
         assert_eq!(in_reserve(&federation), [false; 5]);
         (0..5).for_each(|i| federation.restart(i));

@@ -25,21 +25,21 @@ pub(in crate::engine) struct Running {
     attempt_kind: AttemptKind,
     /// The round's plan, with the noise of this attempt.
     operation: OperationPlan,
-    /// Hash of the round's parameters, for the book.
+    /// Hash of the round's parameters, for the budget ledger.
     params: Digest,
     /// The state after this round, with its hash, until a result quorum has signed it.
     provisional: Option<(ModelState, Digest)>,
-    /// What the agency keeps for itself if this attempt's vector comes to count.
+    /// The client state that applies if this attempt's vector is in the certified sum.
     client_state: Option<Vec<f32>>,
-    /// Names the vector of a round without noise; empty in others.
+    /// The vector's keyed digest in a round without noise, and empty otherwise.
     vector: String,
-    /// Whether it is paid for.
+    /// Whether the attempt has been charged.
     pub(in crate::engine) charged: bool,
-    /// Whose vectors are in the sum, once it is open.
+    /// The survivors, once the sum is unmasked.
     survivors: Option<NodeSet>,
 }
 
-/// Why an attempt ends here: a code for the aggregator, words for the log.
+/// The failure of an attempt: a code for the aggregator and a message for the local log.
 struct AttemptFailure(ReportCode, String);
 
 impl From<Fault> for AttemptFailure {
@@ -72,7 +72,7 @@ impl Running {
 }
 
 impl ActiveJob {
-    /// Whether the running attempt's vector is masked, and nothing of it has left.
+    /// Returns whether the running attempt's vector is masked and its upload has not started.
     pub(in crate::engine) fn awaits_turn(&self) -> bool {
         self.running
             .as_ref()
@@ -86,14 +86,14 @@ impl ActiveJob {
         start: RoundStart,
         out: &mut Vec<Output>,
     ) {
-        // The same start again changes nothing.
+        // Ignore a duplicate start message.
         if self.running.as_ref().is_some_and(|running| running.machine.ctx() == start.context) {
             return;
         }
         let number = (start.view.round, start.view.attempt);
         self.running = None;
         if let Err(AttemptFailure(code, text)) = self.open_round(setup, book, start, out) {
-            // By the number the aggregator gave it, or it would not know what is given up.
+            // Use the aggregator's numbering, so that it can identify the abandoned attempt.
             self.report_of(number, code, &text, out);
         }
     }
@@ -113,12 +113,12 @@ impl ActiveJob {
         if let Some(why) = self.history.objection() {
             return Err(AttemptFailure(ReportCode::ProtocolFault, why.clone()));
         }
-        // By this node's own state: a job that its evaluations have stopped has no further round.
+        // This node's own state decides: a job that has stopped early has no further round.
         let Some(operation) = self.plan().next(&self.state).cloned() else {
             let why = if self.plan().stops(&self.state) {
                 "the evaluations in the certified sums have ended this job"
             } else if self.plan().is_settled(&self.state) {
-                "the verdict on fairness in the certified sums has ended this job"
+                "the fairness verdict in the certified sums has ended this job"
             } else {
                 "no round is left in the plan"
             };
@@ -130,11 +130,11 @@ impl ActiveJob {
         let undecided =
             self.client_state.as_ref().and_then(|client_state| client_state.undecided(round));
         if let Some(earlier) = undecided.filter(|_| operation.local_steps.is_some()) {
-            // A wrong guess would bias everybody's model for the rest of the job. Tensors that stay here
-            // bias nobody else's: with those it goes on from what it knows to have counted.
+            // A wrong guess about the control variate would bias the shared model for the rest of the job.
+            // Personalised tensors affect no other agency, so they continue from the last confirmed value.
             let text = format!(
-                "this node cannot tell whether its vector of round {earlier} is in the model, and so \
-                 not what its control variate is; it sits out until the job ends"
+                "this node cannot tell whether its vector of round {earlier} is in the model, so its control variate \
+                 is unknown; it sits out until the job ends"
             );
             return Err(AttemptFailure(ReportCode::TrainingFailed, text));
         }
@@ -161,7 +161,7 @@ impl ActiveJob {
         };
         let (machine, commit) =
             NodeRound::open(&config, keys, max_attempts, start, &view, &mut rng)?;
-        // The attempt counts as used, durably, before anybody sees its first message.
+        // Persist the attempt as used before its first message is sent.
         let secret = Secret(keys.to_secret_bytes());
         out.push(Output::Persist(Record::Epoch { job: self.hex(), secret }));
         if attempt_kind != AttemptKind::Empty {
@@ -200,21 +200,22 @@ impl ActiveJob {
         let is_paid = plan.pays_once(operation) && book.uploaded(&self.hex(), self.state.completed);
         if is_paid && attempt.kind != AttemptKind::Empty {
             let text =
-                "this node has paid for the round already; it can only be closed as an empty round";
+                "this node has already charged the round; it can only be closed as an empty round";
             return Err(AttemptFailure(ReportCode::AttemptSpent, text.to_owned()));
         }
         Ok(attempt)
     }
 
-    /// A state may have gigabytes, and a certificate is kept only with the state whose hash this node has found in it.
+    /// Returns the state's hash, from the certificate if possible, because a state may be gigabytes in size. A
+    /// certificate is kept only with the state that was verified against it.
     fn state_hash(&self) -> Digest {
         let checked = self.certificate.as_ref().map(|certificate| certificate.state_hash);
         checked.unwrap_or_else(|| self.state.hash(&self.job.hash()))
     }
 
-    /// Without noise nothing but company hides a vector: exact sums over different sets of agencies
-    /// differ by somebody's vector. So there is one cohort, the whole roster, and one vector per
-    /// round: it may go again, and the book refuses another one whatever this check sees.
+    /// Checks the rules for rounds without noise, where only the other vectors hide a vector. Exact sums over different
+    /// cohorts would differ by an agency's vector, so the cohort must be the whole roster and each round has one
+    /// vector. It may be resent, and the budget ledger rejects a different one independently of this check.
     fn check_exact_sum(
         &self,
         book: &Book,
@@ -223,7 +224,7 @@ impl ActiveJob {
     ) -> Result<(), AttemptFailure> {
         let whole = NodeSet::full(self.job.roster().size());
         if *cohort != whole {
-            let text = "mode none: invited with a part of the roster only".to_owned();
+            let text = "mode none: only part of the roster is invited".to_owned();
             return Err(AttemptFailure(ReportCode::ProtocolFault, text));
         }
         let repeats = self.plan().main().version.repeats_exact_rounds();
@@ -243,7 +244,7 @@ impl ActiveJob {
         out: &mut Vec<Output>,
     ) {
         let Some(running) = &mut self.running else { return };
-        // A message of an attempt that is over is late, not wrong.
+        // Ignore late messages of a finished attempt; they are not errors.
         if message.context() != running.machine.ctx() {
             return;
         }
@@ -302,7 +303,7 @@ impl ActiveJob {
         Ok(())
     }
 
-    /// The lanes of this attempt's vector, before masking.
+    /// Computes the lanes of this attempt's vector, before masking.
     fn train(&mut self, setup: &Setup, out: &mut Vec<Output>) -> Result<Lanes, AttemptFailure> {
         let Some(running) = &self.running else { return Ok(Lanes::from(Vec::<u32>::new())) };
         if running.attempt_kind == AttemptKind::Empty {
@@ -323,7 +324,7 @@ impl ActiveJob {
             exact.and_then(|seed| self.noise_pool.cached(&seed, &self.dataset_version))
             && let Some(lanes) = running.operation.unpack(&cached.lanes)
         {
-            out.push(Output::Note("the round is repeated; the same vector goes again".into()));
+            out.push(Output::Note("the round is repeated; the same vector is sent again".into()));
             (running.client_state, running.vector) =
                 (cached.client_state.clone(), cached.name.clone());
             return Ok(lanes);
@@ -346,7 +347,7 @@ impl ActiveJob {
                 MaskableVector::from(lanes.map_err(training_failed)?)
             }
             Input::Records { data, trainer, cache } => {
-                // What is declared counts units, of which each may have many rows.
+                // Use the actual row count: the declared count is in privacy units, each of which may have many rows.
                 let (spec, kind) = (self.job.spec(), contribution::of(operation.operation));
                 let cached_rows = match kind.constant_time_rows(spec, operation, data.len() as u64)
                 {
@@ -398,7 +399,7 @@ impl ActiveJob {
         Ok(vector.lanes)
     }
 
-    /// Pays for the attempt, durably, before a byte of it leaves.
+    /// Durably charges the attempt before any of its vector is sent.
     fn charge(
         &mut self,
         now: &Now,
@@ -430,15 +431,15 @@ impl ActiveJob {
             vector: running.vector.clone(),
             empty: running.attempt_kind == AttemptKind::Empty,
         };
-        // Also without a cost: the book is where this node sees what it has uploaded.
+        // Charge even without a cost, because the budget ledger also records uploads.
         let is_exact = !running.vector.is_empty();
         let entry = book.charge(&dataset, charge, cost, &now.0, &setup.identity).map_err(|e| {
             let code = match e {
                 BookError::AlreadyCharged { .. } if is_exact => {
                     let text = format!(
-                        "{e}. Without noise a round is repeated with the same vector alone: two sums would differ by \
-                         what has changed. If {dataset}, this software or the device that trains has changed since, the \
-                         round cannot be repeated here any more, and the job has to be submitted again"
+                        "{e}. Without noise a round is repeated only with the same vector: two sums would differ by \
+                         what has changed. If {dataset}, this software or the device that trains has changed since, \
+                         the round cannot be repeated here any more, and the job has to be submitted again"
                     );
                     return AttemptFailure(ReportCode::AttemptSpent, text);
                 }
@@ -469,7 +470,7 @@ impl ActiveJob {
         Ok(running.machine.release_upload()?)
     }
 
-    /// Notes that the running attempt's vector has left in full.
+    /// Records that the running attempt's vector was sent completely.
     pub(in crate::engine) fn uploaded(
         &mut self,
         now: &Now,
@@ -480,12 +481,12 @@ impl ActiveJob {
         let Some(running) = &self.running else { return };
         match book.sent(&self.hex(), running.number(), &now.0, &setup.identity) {
             Ok(entry) => out.extend(entry.map(|entry| Output::Persist(Record::Book(entry)))),
-            // It is paid for, and that is what counts.
+            // This is harmless, because the attempt is already charged.
             Err(error) => out.push(Output::Note(error.to_string())),
         }
     }
 
-    /// Recomputes the state from the published sum and signs what it comes to.
+    /// Recomputes the state from the published sum and signs the result.
     fn opened(
         &mut self,
         sum: &Lanes,
@@ -499,7 +500,7 @@ impl ActiveJob {
             .apply(&self.state, &signed, summands)
             .map_err(|e| AttemptFailure(ReportCode::StateMismatch, e.to_string()))?;
         if !next.is_finite() {
-            let text = "the model is not finite any more; lower the learning rate".to_owned();
+            let text = "the model is no longer finite; lower the learning rate".to_owned();
             return Err(AttemptFailure(ReportCode::NonFinite, text));
         }
         let hash = next.hash(&self.job.hash());
@@ -515,7 +516,7 @@ impl ActiveJob {
         let survivors = self.running.as_mut().and_then(|r| r.survivors.take());
         let provisional = self.running.as_mut().and_then(|r| r.provisional.take());
         let Some((next, _)) = provisional.filter(|(_, hash)| *hash == qc.state_hash) else {
-            let text = "a certificate for another state than the one this node computed".to_owned();
+            let text = "the certified state differs from the one that this node computed".to_owned();
             return Err(AttemptFailure(ReportCode::StateMismatch, text));
         };
         let (state, certificate) = (next.encode(), qc.encode());

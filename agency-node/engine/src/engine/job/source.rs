@@ -1,7 +1,8 @@
-//! What this agency says it takes part with: a statement for one job, signed with the node's key. It goes with every
-//! `accepted`, and the audit record has it before that.
+//! The source statement: this agency's signed declaration of the data with which it participates in a job. It
+//! accompanies every acceptance, and is first written to the audit log.
 //!
-//! Names what was loaded and why the job may run. Reads no dataset, and nothing that is decided here depends on it.
+//! The statement names the loaded dataset version and the basis of approval. This module reads no dataset, and no
+//! decision depends on it.
 
 use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
 use tributary_wire::limits::MAX_SOURCE_BYTES;
@@ -18,7 +19,7 @@ pub(in crate::engine) struct Source {
 }
 
 impl Engine {
-    /// What this agency takes part in a job with. One that cannot be made costs nobody the job.
+    /// Signs the source statement of a job. If that fails, the job runs without one.
     pub(in crate::engine) fn source_of(
         &self,
         job: &ActiveJob,
@@ -48,19 +49,19 @@ impl Engine {
             Ok((text, signature)) if text.len() <= MAX_SOURCE_BYTES => {
                 return Some(Source { text, signature });
             }
-            Ok((text, _)) => format!("{} bytes are too many", text.len()),
+            Ok((text, _)) => format!("it is too large ({} bytes)", text.len()),
             Err(error) => error.to_string(),
         };
         let name = &spec.name;
         out.push(Output::Note(format!(
-            "job {name} runs without a statement of what this agency takes part with: {problem}"
+            "job {name} runs without a source statement: {problem}"
         )));
         None
     }
 }
 
 impl ActiveJob {
-    /// Takes the newest statement; returns it for the audit record, if that has another one or none.
+    /// Stores the latest statement, and returns it for the audit log if it changed.
     pub(in crate::engine) fn state_source(
         &mut self,
         source: Option<Source>,
@@ -78,7 +79,7 @@ impl ActiveJob {
         })
     }
 
-    /// Says yes, and with what.
+    /// Builds the acceptance frame, with the source statement.
     pub(in crate::engine) fn accepted(&self) -> Output {
         let signed = |source: &Source| Signed {
             text: source.text.clone().into_bytes(),

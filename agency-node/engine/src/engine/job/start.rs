@@ -1,8 +1,8 @@
-//! Beginning a job that goes on from another job's model.
+//! Starts a job from another job's model.
 //!
-//! The offer brings that job's manifest and the certificate of its state, which are checked before anything else; the
-//! state follows in pieces before the first round, and once it is here it is durable. A node that is cut off or dies
-//! meanwhile gets it again: until then it takes part in no round. Knows no files.
+//! The offer includes that job's manifest and the certificate of its state, which are verified first. The state follows
+//! in chunks before the first round and is then persisted. A node that disconnects or crashes during the transfer
+//! receives it again, and joins no round until then. This module does no file I/O.
 
 use tributary_job::{Manifest, Origin, StartError};
 use tributary_wire::session::{JobOffer, ReportCode, StateChunk};
@@ -12,25 +12,25 @@ use super::transfer::Transfer;
 use crate::engine::error::RestoreError;
 use crate::engine::{Output, Record};
 
-/// Whether a job's first state is here.
+/// Whether a job's initial state is available.
 pub(in crate::engine) enum InitialState {
-    /// It is, or the job is past it.
+    /// The initial state has arrived, or the job has advanced beyond it.
     Here,
-    /// It is still to come, from the job that the newest offer has named; `None` until there was one.
+    /// The initial state is expected from the job named in the latest offer. `None` until an offer arrives.
     Awaited(Option<Box<Origin>>),
 }
 
 impl InitialState {
-    /// Of a job that is accepted.
+    /// Returns the status for a newly accepted job.
     pub(in crate::engine) fn of(manifest: &Manifest) -> Self {
         if manifest.start.is_some() { Self::Awaited(None) } else { Self::Here }
     }
 }
 
-/// The job that an offered one goes on from, if its manifest names one.
+/// Returns the job from which an offered job continues, if its manifest names one.
 ///
 /// # Errors
-/// What does not fit, or that it did not come with the offer.
+/// Fails if that job is missing from the offer or does not match.
 pub(in crate::engine) fn origin(
     manifest: &Manifest,
     offer: &JobOffer,
@@ -52,20 +52,20 @@ impl ActiveJob {
         matches!(self.initial_state, InitialState::Awaited(_))
     }
 
-    /// Takes what an offer says about the job that this one goes on from.
+    /// Records the origin job from an offer.
     pub(in crate::engine) fn expect_start(&mut self, origin: Option<Origin>) {
         if let (InitialState::Awaited(awaited), Some(origin)) = (&mut self.initial_state, origin) {
             *awaited = Some(Box::new(origin));
         }
     }
 
-    /// Whether pieces of this other job's state are for this one.
+    /// Returns whether this job starts from the state of `job`.
     pub(in crate::engine) fn starts_from(&self, job: &[u8; 32]) -> bool {
         self.manifest().start.as_ref().is_some_and(|start| start.job == hex::encode(job))
     }
 
-    /// Takes the next piece of the state that the job starts from. One that is here already comes again to whoever
-    /// was away, and changes nothing.
+    /// Handles the next chunk of the initial state. The state is sent again after a reconnection, and is ignored if it
+    /// has already arrived.
     pub(in crate::engine) fn start_chunk(&mut self, chunk: &StateChunk, out: &mut Vec<Output>) {
         let InitialState::Awaited(Some(origin)) = &self.initial_state else { return };
         let arrived = match Transfer::take(&mut self.transfer, chunk, origin.job()) {
@@ -89,7 +89,7 @@ impl ActiveJob {
         }
     }
 
-    /// Takes up the first state as it was stored.
+    /// Restores the stored initial state.
     pub(in crate::engine) fn restore_start(&mut self, state: &[u8]) -> Result<(), RestoreError> {
         let state = self.job.plan().read_state(state)?;
         if state.completed != 0 {

@@ -1,4 +1,4 @@
-//! Receiving a certified state in pieces: after missed rounds, or that of another job before the first.
+//! Receives a certified state in chunks, either to catch up after missed rounds or to start from another job's model.
 
 use tributary_job::Job;
 use tributary_secagg::ResultQc;
@@ -11,7 +11,7 @@ use crate::engine::{Output, Record};
 
 /// A state that is arriving in pieces.
 pub(in crate::engine) struct Transfer {
-    /// Whose state it is.
+    /// Hash of the job to which the state belongs.
     job: [u8; 32],
     count: u32,
     next: u32,
@@ -26,8 +26,8 @@ pub(in crate::engine) struct Arrived {
 }
 
 impl Transfer {
-    /// Takes the next piece of a state of this job; the whole state once it is there. The certificate comes first and
-    /// is checked before a byte is kept; the sizes follow from the plan, so a stream of pieces cannot fill the memory.
+    /// Adds the next chunk, and returns the state once it is complete. The certificate comes first and is verified
+    /// before any data is buffered. The plan limits the size, so chunks cannot exhaust memory.
     pub(in crate::engine) fn take(
         running: &mut Option<Self>,
         chunk: &StateChunk,

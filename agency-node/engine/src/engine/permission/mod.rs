@@ -1,5 +1,6 @@
-//! Whether a job in progress may go on: its approval, the roster, the permitted hours. Checked before every
-//! round and, except for the hours, before every charge: a round that began in time may end.
+//! Decides whether a job in progress may continue, by its approval, roster and the permitted hours. All are checked
+//! before every round. All but the hours are also checked before every charge, so a round that began in time may
+//! finish.
 
 mod reload;
 
@@ -20,36 +21,36 @@ use crate::engine::admission::deferral::{Deferral, does_not_fit};
 use crate::policy::Refusal;
 use crate::policy::RosterTrust;
 
-/// What the aggregator sends in an attempt after the upload.
+/// The messages that the aggregator sends after an attempt's upload.
 const LAST_STEPS: [Kind; 5] =
     [Kind::SurvivorManifest, Kind::SurvivorQc, Kind::SumChunk, Kind::RoundResult, Kind::ResultQc];
 
-/// Bytes that a job leaves besides its manifest, about: entries of the book and of the audit record.
+/// Approximate size of a job's budget ledger and audit log entries, in bytes.
 pub(super) const OF_ENTRIES: usize = 4096;
 
 /// A job whose approval is checked.
 #[derive(Clone, Copy)]
 pub(super) struct ApprovalQuery<'a> {
     pub(super) job: &'a Job,
-    /// What it plans for; `None` in mode `none`.
+    /// The planned epsilon. `None` in mode `none`.
     pub(super) epsilon: Option<f64>,
-    /// What it may cost, as the book counts; `None` without noise. Worth keeping, too.
+    /// The job's cached maximum cost. `None` without noise.
     pub(super) cost: Option<&'a JobCost>,
     /// The version of the dataset that is in memory.
     pub(super) loaded: Option<&'a str>,
 }
 
 impl Engine {
-    /// The policy's file is gone or cannot be read: no round begins and nothing is charged until there is a policy
-    /// again ([`Engine::set_policy`]). A node that starts without one does nothing either, and the older one may allow
-    /// what somebody has just forbidden.
+    /// Suspends all work because the policy file is missing or unreadable. No round starts and nothing is charged until
+    /// [`Engine::set_policy`] is called. This matches a node that starts without a policy, and the previous policy
+    /// might allow something that was just forbidden.
     pub fn suspend(&mut self, problem: &str) {
         self.setup.policy.approval.suspended = Some(problem.to_owned());
         self.told_studies.look_again();
     }
 
-    /// Whether the driver has to read what people have decided before it hands this frame over. Not before those that
-    /// end an attempt which is paid for: they begin nothing and charge nothing.
+    /// Returns whether the driver must reload the stewards' decisions before passing this frame. The final messages of
+    /// a charged attempt do not need them, because they start and charge nothing.
     pub fn needs_decisions(&self, frame: &ToNode) -> bool {
         match frame {
             ToNode::Checkpoint(_) => false,
@@ -61,14 +62,15 @@ impl Engine {
         }
     }
 
-    /// Why no job may run at the moment, whoever approves it.
+    /// Returns the deferral for all jobs while there is no policy.
     pub(super) fn missing_policy(&self) -> Option<Deferral> {
         let problem = self.setup.policy.approval.suspended.as_ref()?;
         let local = format!("no job runs here until there is a policy again: {problem}");
         Some(Deferral { local, ..Refusal::new(RefusalCode::NotApproved, "").into() })
     }
 
-    /// This node cannot write its state: gives running attempts up, so that nobody waits for them.
+    /// Abandons the running attempts because this node cannot write its state, so that other parties do not wait for
+    /// them.
     pub fn cannot_write(&mut self) -> Vec<Output> {
         let mut out = Vec::new();
         for job in self.jobs.iter_mut().filter(|job| job.running.is_some()) {
@@ -115,7 +117,7 @@ impl Engine {
                 (Some(loaded), Some((_, version))) if loaded != version => {
                     Deferral::unreadable(format!(
                         "the dataset {} was read for this job when it was version {loaded}, and is approved as \
-                         version {version}: the node reads it again by itself",
+                         version {version}: the node reloads it automatically",
                         spec.dataset
                     ))
                 }
@@ -136,7 +138,7 @@ impl Engine {
         })
     }
 
-    /// Whether a job in progress may go on, whatever the hour.
+    /// Checks whether a job in progress may continue, ignoring the permitted hours.
     fn check_permission(&self, now: &Now, job: &ActiveJob) -> Result<Grounds, Deferral> {
         self.check_withdrawn(&job.manifest().spec.dataset)?;
         if let Some(deferral) = self.missing_policy() {
@@ -144,13 +146,13 @@ impl Engine {
         }
         job.check_table()?;
         if let Some(objection) = &job.obstacles.objection {
-            // It may be loosened again: the job waits, as for somebody's approval.
+            // The policy may be relaxed again, so the job waits as it would for an approval.
             let local = format!("the policy of this node refuses the job now: {objection}");
             return Err(Deferral { local, ..Refusal::new(RefusalCode::NotApproved, "").into() });
         }
         let known = |trust| pins::check(trust, &self.consent, &self.setup.agency, job.manifest());
         known(self.setup.policy.roster).map_err(|problem| {
-            // A key that another one is pinned for ends the job; one that is not pinned yet can be.
+            // A key that conflicts with a pin ends the job, whereas an unknown key can still be pinned.
             let code = match known(RosterTrust::Aggregator) {
                 Err(_) => RefusalCode::PolicyRoster,
                 Ok(_) => RefusalCode::NotApproved,
@@ -161,7 +163,7 @@ impl Engine {
         let query = ApprovalQuery { job: &job.job, epsilon: job.epsilon, cost, loaded };
         let asks = job.job.spec().query.is_some();
         self.check_approval(now, &query).map_err(|deferral| match deferral.code {
-            // The card hides a column since the job was accepted: a data steward may approve that very job.
+            // The card has hidden a column since the job was accepted. A data steward may still approve this job.
             RefusalCode::SchemaMismatch if !asks => {
                 let waits = Refusal::new(RefusalCode::NotApproved, "").into();
                 Deferral { local: deferral.local, for_steward: true, ..waits }
@@ -174,9 +176,8 @@ impl Engine {
         })
     }
 
-    /// Takes the sources of retired datasets out of reach of new jobs and puts them into `retired_datasets`, and takes back
-    /// those that are not retired any more. Those of jobs in progress stay: the jobs go on. Says whether
-    /// anything moved.
+    /// Moves the sources of retired datasets into `retired_datasets`, out of reach of new jobs, and restores those that
+    /// are no longer retired. Sources that running jobs use stay. Returns whether anything moved.
     pub fn withdraw_retired(
         &mut self,
         retired: &BTreeSet<String>,
@@ -206,15 +207,15 @@ impl Engine {
         moved
     }
 
-    /// A job in progress is offered again: the answer is where it stands.
+    /// Answers a repeated offer of a job in progress with its current status.
     pub(super) fn answer_for_job(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
         let Some(job) = self.jobs.get(hash) else { return };
         match self.check_permission(now, job).and_then(|g| self.hour(now).map_or(Ok(g), Err)) {
             Ok(grounds) => self.go_on(hash, &grounds, out),
-            // Said again in every session, and recorded once.
+            // The deferral is repeated in every session but audited only once.
             Err(deferral) if job.obstacles.stopped_for(&deferral) => {
                 if deferral.for_steward {
-                    // Somebody may have approved meanwhile, and this has ended as well.
+                    // An approval may have been given and have expired in the meantime.
                     out.push(requested(&job.job, now));
                 }
                 out.push(reply(job.hash(), deferral.answer()));
@@ -223,7 +224,7 @@ impl Engine {
         }
     }
 
-    /// Checks waiting offers and jobs in progress again: after somebody decided, and as time passes.
+    /// Rechecks pending offers and jobs in progress. The driver calls this after decisions and periodically.
     pub fn reconsider(&mut self, now: &Now) -> Vec<Output> {
         let mut out = Vec::new();
         self.end_stuck(now, &mut out);
@@ -296,7 +297,7 @@ impl Engine {
         if deferral.for_steward {
             out.push(requested(&job.job, now));
             if job.manifest().spec.study.is_some() || job.manifest().spec.project.is_some() {
-                // The approval of its study may have ended: then a data steward hears of that now, too.
+                // The study's approval may have expired, in which case a data steward is notified of that too.
                 self.told_studies.look_again();
             }
         }
@@ -313,8 +314,8 @@ impl Engine {
         }
     }
 
-    /// Says that a job in progress goes on, and with what. The audit record hears of it first, if the job has waited or
-    /// goes on with something new.
+    /// Tells the aggregator that a job continues, with its source statement. An audit event precedes this if the job
+    /// was paused or the statement changed.
     fn go_on(&mut self, hash: &[u8; 32], grounds: &Grounds, out: &mut Vec<Output>) {
         let Some(job) = self.jobs.get(hash) else { return };
         let source = self.source_of(job, grounds, out);
@@ -322,7 +323,7 @@ impl Engine {
         let source = job.state_source(source);
         let waited = job.obstacles.paused.take().is_some();
         if waited {
-            out.push(Output::Note(format!("job {} goes on: {grounds}", job.manifest().spec.name)));
+            out.push(Output::Note(format!("job {} resumes: {grounds}", job.manifest().spec.name)));
         }
         if waited || source.is_some() {
             let (job, grounds) = (job.hex(), grounds.to_string());
@@ -331,7 +332,7 @@ impl Engine {
         out.push(job.accepted());
     }
 
-    /// Closes the job in the book and erases its keys; it is never accepted again.
+    /// Closes the job in the budget ledger and erases its keys; it is never accepted again.
     pub(super) fn end_here(
         &mut self,
         now: &Now,
@@ -366,7 +367,7 @@ impl Engine {
     }
 }
 
-/// A job as the audit record names it.
+/// Converts a job to its form in the audit log.
 pub(super) fn job_event(job: &Job) -> audit::event::Job {
     let (spec, plan) = (job.spec(), job.plan());
     audit::event::Job {
@@ -382,7 +383,7 @@ pub(super) fn job_event(job: &Job) -> audit::event::Job {
     }
 }
 
-/// A job about which somebody may decide from now on.
+/// Persists a job as a request on which stewards may decide.
 pub(super) fn requested(job: &Job, now: &Now) -> Output {
     let (manifest, at) = (job.text().to_owned(), now.0.clone());
     Output::Persist(Record::Requested { job: job.hash().to_string(), manifest, at })

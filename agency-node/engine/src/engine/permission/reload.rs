@@ -1,7 +1,7 @@
-//! Reading a job's dataset again that has changed, once a data steward has approved the new version.
+//! Reloads a job's changed dataset once a data steward has approved the new version.
 //!
-//! A file may be replaced while it is read, and a network drive or a database be away for a while. So what cannot be
-//! read is tried again, but less and less often: while this node reads, nothing else goes on here.
+//! A file may be replaced during the read, and a network drive or database may be temporarily unavailable. Failed reads
+//! are retried with exponential backoff, because reading blocks the node.
 
 use time::Duration;
 
@@ -13,12 +13,12 @@ use crate::engine::{Engine, Now, Output};
 /// Pause after the first failure; each further one doubles it.
 const FIRST_PAUSE: Duration = Duration::minutes(1);
 
-/// Longest pause.
+/// Maximum retry delay.
 const LONGEST_PAUSE: Duration = Duration::hours(1);
 
 impl Engine {
-    /// If the dataset has changed during the job and a steward has approved the job for its new version, it is read
-    /// again, and the job goes on with it.
+    /// Reloads a dataset that changed during the job, if a steward has approved the new version, so that the job can
+    /// continue.
     pub(super) fn reload_dataset(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
         let job = self.jobs.get(hash).filter(|job| job.obstacles.paused.is_some());
         let (Some(job), Some(time)) = (job, now.time()) else { return };
@@ -62,9 +62,9 @@ impl Engine {
                 let minutes = pause.whole_minutes();
                 out.push(Output::Note(format!("{problem}; the next try is in {minutes} min")));
                 let local = format!(
-                    "{problem}. The node tries again by itself, at first after a minute and in the end once an hour"
+                    "{problem}. The node retries automatically, at intervals that grow from a minute to an hour"
                 );
-                // For `status`, which says why the job stands still.
+                // `status` shows this as the reason why the job is paused.
                 self.defer(now, hash, &Deferral::unreadable(local), out);
             }
         }

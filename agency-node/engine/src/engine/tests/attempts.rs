@@ -1,4 +1,4 @@
-//! Kinds of attempts against an aggregator that cheats: too little noise for the survivors, and a second payment.
+//! Tests against an aggregator that requests too little noise for the survivors, or a second charge for a round.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Jobs that compare groups, to their end: one whose model passes, and one that shows whose data widened the gap.
+//! Runs two complete fairness jobs: one whose model passes, and one that attributes the gap to an agency's data.
 
 use std::collections::BTreeMap;
 

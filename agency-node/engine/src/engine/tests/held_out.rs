@@ -1,4 +1,4 @@
-//! A record that was held out is never trained on: a job that counts on it ends where its table changes.
+//! Tests that a held-out record is never trained on: a job that relies on the split ends if its table changes.
 
 use tributary_job::JobSpec;
 use tributary_wire::session::{FromNode, JobAnswer, JobReply, RefusalCode};
@@ -12,7 +12,7 @@ fn evaluated() -> String {
     format!("{JOB}\n[evaluation]\nholdout = 0.5\n")
 }
 
-/// All agencies have certified so many rounds: one of statistics, then training.
+/// Returns a federation that has certified `rounds` rounds: one of statistics, then training.
 fn after(rounds: u32) -> Federation {
     let mut f = Federation::new(&evaluated()).accepted();
     run(&mut f, rounds);
@@ -61,7 +61,7 @@ fn a_job_ends_where_a_restart_finds_another_table() {
     }
 }
 
-/// Statistics are about everybody, and who is held out later pays for them in either part.
+/// Statistics use all records, so they are charged on both sides of the split.
 #[test]
 fn a_job_that_has_told_nobody_apart_yet_goes_on_with_another_table() {
     for rounds in [0, 1] {
@@ -83,7 +83,7 @@ fn jobs_that_count_on_no_parts_go_on_with_another_table() {
     }
 }
 
-/// While the process runs it has the records in memory. A data steward hears what approving other ones would do.
+/// A running process has the records in memory. The data steward is warned of the effect of approving different ones.
 #[test]
 fn an_approval_of_another_table_ends_the_job() {
     let until = "2026-01-31T00:00:00Z";

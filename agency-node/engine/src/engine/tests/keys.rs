@@ -1,4 +1,4 @@
-//! Epoch keys: what is agreed on stays until something newer is.
+//! Tests that an epoch's keys stay in use until a newer agreement completes.
 
 use tributary_secagg::messages::EpochHellos;
 use tributary_secagg::{EpochStart, Identity, MAX_EPOCHS, NodeMessage, NodeSet, ServerMessage};
@@ -19,7 +19,7 @@ fn no_bad_message_takes_the_keys_away() {
     assert!(federation.tell(0, &forged.into()).is_empty());
     assert_eq!(federation.reports, [(0, ReportCode::ProtocolFault)]);
     assert_eq!(held(&federation), Some(1));
-    // A true start, then broken hellos: that agreement is over, the keys in use are not.
+    // A valid start followed by invalid hellos aborts the new key agreement, but keeps the current keys.
     let start = federation.epoch_start(2);
     let answers = federation.tell(0, &start);
     let [NodeMessage::EpochHello(own)] = answers.as_slice() else { panic!("{answers:?}") };
@@ -48,7 +48,7 @@ fn a_forged_start_and_late_messages_do_not_end_a_pending_agreement() {
     federation.tell(0, &ServerMessage::EpochHellos(late));
     let older = federation.epoch_start(1);
     assert!(federation.tell(0, &older).is_empty(), "epochs only go up");
-    // One number never gets two coins: the same start again is not answered, the next one is.
+    // An epoch number never gets two random coins: a repeated start is ignored, and the next one is answered.
     assert!(federation.tell(0, &start).is_empty());
     federation.agree(3);
     assert_eq!(held(&federation), Some(3));

@@ -14,7 +14,8 @@ use crate::engine::{Engine, MadeTrainer, MakeTrainerError, NewTrainer, Now};
 use crate::fixtures::questions::ask;
 use crate::fixtures::{Federation, JOB, policy};
 
-/// A federation whose first agency has a model loaded as soon as it is told, and how many were begun.
+/// Returns a federation whose first agency finishes loading a model on a signal, the signal's sender, and a count of
+/// started loads.
 pub(super) fn slow() -> (Federation, mpsc::Sender<()>, Arc<AtomicU32>) {
     let mut federation = Federation::new(JOB);
     let (tell, told) = mpsc::channel();
@@ -40,7 +41,7 @@ fn offer(federation: &mut Federation) -> Vec<FromNode> {
     federation.give(0, offer)
 }
 
-/// Until the thread has ended that loads the model.
+/// Waits for the thread that loads the model.
 pub(super) fn wait(federation: &Federation) {
     for _ in 0..1000 {
         if !federation.engines[0].makes_trainer() {
@@ -76,7 +77,7 @@ fn a_job_that_ends_while_its_model_is_loaded_leaves_nothing() {
     let (outcome, text) = (JobOutcome::Stopped, Text::clipped("enough"));
     let end = JobEnd { job: federation.job.hash().0, outcome, text, certificate: None };
     assert_eq!(federation.give(0, ToNode::JobEnd(end)), []);
-    // The next job's model is loaded after it, and not beside it.
+    // Models load one at a time, so the next job's model waits.
     federation.change(|manifest| manifest.nonce = "01".into());
     assert_eq!(offer(&mut federation), []);
     assert_eq!(begun.load(Ordering::Relaxed), 1);

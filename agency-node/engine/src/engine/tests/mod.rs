@@ -1,4 +1,4 @@
-//! What the engine refuses, keeps and never says, against an aggregator that does not play fair.
+//! Tests of what the engine refuses, persists and keeps private when the aggregator misbehaves.
 
 mod attempts;
 mod consent;

@@ -60,10 +60,10 @@ fn a_missing_column_is_a_mismatch_and_names_nothing() {
     assert!(!text.to_string().contains("age"), "{text}");
 }
 
-/// An empty file, or a workbook in the place of a table: the job's columns are not to blame.
+/// An empty file, or a workbook in place of the table, is reported as unreadable rather than as a schema mismatch.
 #[test]
 fn a_file_that_is_no_table_cannot_be_read_now() {
-    // The file may be whole in a moment; whoever asks a question goes on without this agency.
+    // A training job waits, since the file may soon be complete. A query continues without this agency.
     let (later, never) = (RefusalCode::NotApproved, RefusalCode::SchemaMismatch);
     for (job, file, expected) in
         [(JOB, "", later), (QUESTION, "", never), (QUESTION, "PK\u{3}\u{4}", never)]
@@ -76,7 +76,7 @@ fn a_file_that_is_no_table_cannot_be_read_now() {
     }
 }
 
-/// By these words the aggregator tells it from a job that fits no table.
+/// The aggregator distinguishes this from a schema mismatch by the text.
 #[test]
 fn why_a_dataset_cannot_be_read_is_said_here_alone() {
     let mut federation = Federation::new(JOB);
@@ -121,7 +121,7 @@ fn a_job_is_not_refused_for_data_that_are_away_for_a_moment() {
     assert!(matches!(&sent[..], [FromNode::JobReply(reply)] if is_accepted(reply)), "{sent:?}");
 }
 
-/// Its first half has no column of the job.
+/// The partially written file has none of the job's columns.
 #[test]
 fn a_file_that_is_replaced_while_it_is_read_does_not_speak_against_the_job() {
     for (changes, expected) in [(1, None), (2, Some(RefusalCode::NotApproved))] {
@@ -150,14 +150,14 @@ fn a_file_that_is_replaced_while_it_is_read_does_not_speak_against_the_job() {
     }
 }
 
-/// Evidence of such a job could say anything: nobody looks for signatures in it.
+/// The evidence of such a job could be forged, because its signatures are not checked.
 #[test]
 fn a_job_that_calls_itself_a_simulation_is_refused() {
     let mut federation = Federation::new(JOB);
     federation.change(|manifest| manifest.nonce = simulated_nonce(&[7; 32]));
     let JobAnswer::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
     assert_eq!(code, RefusalCode::BadManifest);
-    assert!(text.to_string().contains("calls itself a simulation"), "{text}");
+    assert!(text.to_string().contains("is marked as a simulation"), "{text}");
 }
 
 /// The table has one column x, which both names mean.
@@ -282,7 +282,7 @@ fn a_job_that_ended_is_refused_also_after_a_restart() {
     }
 }
 
-/// An aggregator that is honest makes no such manifest: the thresholds of version 1 would count on nobody who colludes.
+/// An honest aggregator creates no such manifest: the thresholds of version 1 assume no colluders.
 #[test]
 fn a_manifest_too_old_for_its_job_is_refused_and_an_accepted_job_goes_on() {
     let text = format!("{JOB}corrupt_fraction = 0.0\n");
@@ -296,7 +296,7 @@ fn a_manifest_too_old_for_its_job_is_refused_and_an_accepted_job_goes_on() {
         let mut older = federation(version);
         let JobAnswer::Refused { code, text, .. } = older.answer(0) else { panic!("accepted") };
         assert_eq!(code, RefusalCode::BadManifest);
-        let takes = format!("takes version {}", version + 1);
+        let takes = format!("requires version {}", version + 1);
         assert!(text.to_string().contains(&takes), "{text}");
         let manifest = older.job.text().to_owned();
         let (epoch, start, state, answered, client_state) = (None, None, None, None, None);

@@ -1,5 +1,5 @@
-//! Tensors that stay at a node follow certified rounds alone, through aborts, restarts and missed
-//! certificates, and are in its operator's model when the job is over.
+//! Tests that personalised tensors change only with certified rounds, across aborts, restarts and missed certificates,
+//! and are part of the agency's model after the job.
 
 use tributary_job::ModelState;
 use tributary_secagg::{EpochFacts, NodeSet, RoundView, ServerRound};
@@ -11,7 +11,7 @@ use crate::engine::{AgencyModel, Record, StoredJob};
 use crate::fixtures::certified::{certify, federation_of, job, open};
 use crate::fixtures::{Federation, sends, stored_jobs};
 
-/// A logistic regression whose intercept stays.
+/// A logistic regression with a personalised intercept.
 fn federation() -> (Federation, EpochFacts) {
     let job = job()
         .replace("scaffold = true\n", "")
@@ -75,8 +75,8 @@ fn a_restart_in_the_middle_loses_nothing_and_who_is_not_in_the_sum_keeps_its_own
     assert_eq!(client_state(&federation, 4), initial);
 }
 
-/// The job went on for two rounds after its vector left. With a control variate it would sit out; what
-/// stays here biases nobody else's model.
+/// The job advanced two rounds after the node sent its vector. With a control variate the node would sit out, but
+/// personalised tensors bias no other agency's model.
 #[test]
 fn a_node_that_missed_rounds_goes_on_with_its_own() {
     let (mut federation, facts) = federation();
@@ -112,7 +112,7 @@ fn the_whole_model_is_there_when_the_job_is_over() {
     assert!(matches!(federation.persisted[0].last(), Some(Record::Ended { keeps: true, .. })));
 }
 
-/// A job that could not be resumed ends as well, and what was learnt here is still there.
+/// A job that could not be resumed also ends, and its personalised tensors are kept.
 #[test]
 fn a_job_that_is_stuck_keeps_them_too() {
     let (mut federation, facts) = federation();

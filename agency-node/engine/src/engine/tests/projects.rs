@@ -21,7 +21,7 @@ fn charter() -> Study {
     Study { charter: true, ..of_cardio("Hearts") }
 }
 
-/// Everybody hears of a charter, and the job of the scene names its project. Its hash.
+/// Offers a charter to all agencies and puts the scene's job in its project. Returns the charter's hash.
 fn in_project(scene: &mut Scene, charter: &Study) -> String {
     let hash = name_in_job(scene, charter);
     let project = Some("cardio".to_owned());
@@ -29,7 +29,7 @@ fn in_project(scene: &mut Scene, charter: &Study) -> String {
     hash
 }
 
-/// The same where the first agency has joined, and a data steward has approved that very job.
+/// Like `in_project`, but the first agency has also joined the project and approved the job.
 fn joined(scene: &mut Scene, charter: &Study) -> String {
     let hash = in_project(scene, charter);
     approve(scene, &hash, ANY_VERSION);

@@ -1,4 +1,5 @@
-//! Questions: the answer is that of the tables within its noise, every attempt is paid for, and what is hidden is missing.
+//! Tests of queries: the answer matches the tables within the noise, every attempt is charged, and hidden columns
+//! appear to be missing.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -24,7 +25,7 @@ fn federation() -> Federation {
     Federation::with_tables(QUESTION, vec![table(); 5])
 }
 
-/// Runs an attempt; the published sum. Withheld, nothing is certified.
+/// Runs an attempt and returns the published sum. With `withheld`, nothing is certified.
 fn ask(f: &mut Federation, facts: &EpochFacts, attempt: u16, withheld: bool) -> Vec<u8> {
     let operation = f.job.plan().main().clone();
     let opened = ServerRound::open(&f.server(), facts, f.view(attempt), NodeSet::full(5));
@@ -66,7 +67,7 @@ fn an_answer_is_that_of_the_tables_within_its_noise() {
         };
         assert_eq!(*group, Label::Text(label.to_owned()));
         assert!((n.value.unwrap() - 500.0).abs() < 6.0 * deviation, "{n:?}");
-        // Half of the bounds' width over the rows, for each row of noise.
+        // Each unit of noise shifts the mean by half the width of the bounds, divided by the row count.
         assert!((x.value.unwrap() - mean).abs() < 6.0 * deviation * 5.0 * 1.5 / 450.0, "{x:?}");
     }
     for engine in &f.engines {
@@ -97,7 +98,7 @@ fn each_attempt_has_noise_of_its_own_and_is_charged() {
     assert!(open.left().unwrap().values().all(|left| *left == 0));
 }
 
-/// A cell decides nothing, and neither does a row.
+/// Neither a cell value nor a row affects whether the query is accepted.
 #[test]
 fn any_table_with_the_columns_is_counted() {
     let tables =
@@ -120,7 +121,7 @@ fn a_hidden_column_is_refused_as_if_it_were_missing() {
     let missing = refused(vec!["z,y\n1,0\n".to_owned(); 5], BTreeMap::new());
     let JobAnswer::Refused { code, .. } = &missing else { panic!("accepted") };
     assert_eq!(*code, RefusalCode::SchemaMismatch);
-    // However it is written: a table would find it.
+    // Every spelling that would match the table's column is covered.
     for column in ["x", "X"] {
         assert_eq!(refused(vec![table(); 5], hides(column)), missing);
     }
@@ -129,7 +130,7 @@ fn a_hidden_column_is_refused_as_if_it_were_missing() {
     assert_ne!(refused(vec![table(); 5], broken), JobAnswer::Accepted);
 }
 
-/// Whoever lets questions pass has said on the card what others may know of the table.
+/// An agency that approves queries automatically has stated on the card what others may learn about the table.
 #[test]
 fn a_question_that_nobody_is_asked_about_reads_what_the_card_shows() {
     let auto = Automatic {
@@ -157,7 +158,7 @@ fn a_question_that_nobody_is_asked_about_reads_what_the_card_shows() {
     assert_eq!(answer(card(&format!("{x}, Y = {{ about = \"yes or no\" }}"))), JobAnswer::Accepted);
 }
 
-/// Short jobs end with the process, and their reservation with them. Going on would need another count of the table.
+/// Queries and their reservations end with the process, since resuming would need another scan of the table.
 #[test]
 fn nobody_goes_on_with_a_question_after_a_restart() {
     let mut f = federation();
@@ -171,5 +172,5 @@ fn nobody_goes_on_with_a_question_after_a_restart() {
         held_out: None,
     };
     let problem = f.engines[0].resume(&stored).unwrap_err().to_string();
-    assert!(problem.contains("a question is not gone on with"), "{problem}");
+    assert!(problem.contains("a query is not resumed"), "{problem}");
 }

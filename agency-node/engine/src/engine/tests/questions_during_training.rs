@@ -1,4 +1,4 @@
-//! A question beside a job that trains: neither loses or changes anything of the other.
+//! Tests that a query and a concurrent training job do not affect each other.
 
 use tributary_job::Job;
 use tributary_secagg::NodeSet;
@@ -14,7 +14,7 @@ use crate::fixtures::questions::ask;
 use crate::fixtures::wire::charges;
 use crate::fixtures::{Federation, JOB, policy};
 
-/// Everybody is in a job that trains, which is returned, and in a question.
+/// Returns a federation that has accepted a training job and a query, together with the training job.
 fn both() -> (Federation, Job) {
     let mut federation = Federation::new(JOB).accepted();
     let long = federation.job.clone();
@@ -80,7 +80,7 @@ fn the_book_knows_both_reservations_at_once() {
     assert!(open == 1 && after < with_question, "{with_question} {after}");
 }
 
-/// An attempt of the question that everybody has accepted. It is not certified, and so it goes on.
+/// Runs an attempt of the accepted query without certifying it, so that the query stays open.
 fn answer_question(federation: &mut Federation) {
     let facts = federation.agree(1);
     federation.attempt(0, &facts, NodeSet::full(5));
@@ -148,7 +148,7 @@ fn a_new_session_names_both() {
     let resume = hello.resume.unwrap();
     assert_eq!((resume.job, resume.epoch), (long.hash().0, Some(1)));
     assert_eq!(hello.waiting_jobs, [short.hash().0]);
-    // Without the other one the question has the room for itself.
+    // Once the training job ends, the hello resumes the query.
     end(&mut federation, 0);
     let hello = self::hello(&mut federation);
     assert_eq!(hello.resume.unwrap().job, short.hash().0);
@@ -176,7 +176,7 @@ fn each_job_stands_still_and_goes_on_by_itself() {
 
 #[test]
 fn questions_that_end_without_an_answer_fill_no_disk() {
-    // Jobs that train fill none either.
+    // The same limit applies to training jobs.
     for trains in [false, true] {
         let mut federation = Federation::new(JOB);
         let now = federation.time.clone();

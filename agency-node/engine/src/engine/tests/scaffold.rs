@@ -1,5 +1,5 @@
-//! A node's control variate follows certified rounds alone, through aborts, restarts and missed
-//! certificates, and stays with the shared one.
+//! Tests that a node's control variate changes only with certified rounds and stays consistent with the shared one,
+//! across aborts, restarts and missed certificates.
 
 use tributary_job::ModelState;
 use tributary_secagg::messages::{ResultAck, SignedMessage as _};
@@ -33,7 +33,7 @@ fn is_zero(values: &[f32]) -> bool {
     values.iter().all(|v| *v == 0.0)
 }
 
-/// The shared one is not zero and is the mean of the agencies'.
+/// Asserts that the shared control variate is nonzero and equals the mean of the agencies' variates.
 pub(super) fn together(federation: &Federation, state: &ModelState) {
     let shared = state.control.as_ref().unwrap();
     assert!(!is_zero(shared));
@@ -70,7 +70,7 @@ fn a_certified_round_moves_it_in_the_same_record_as_the_state() {
     }
 }
 
-/// Whatever it made of the attempt is durable before the vector leaves, and counts for nothing.
+/// The pending update is persisted before the vector is sent, but is never applied.
 #[test]
 fn an_abandoned_attempt_leaves_it_as_it_was() {
     let (mut federation, facts) = federation();
@@ -81,7 +81,7 @@ fn an_abandoned_attempt_leaves_it_as_it_was() {
         let charged = |r: &Record| matches!(r, Record::Book(e) if e.kind == "budget-charged");
         assert!(control < place(charged).unwrap(), "before it is paid for and leaves");
     }
-    // One agency's session breaks, one is killed, the others hear that it is over.
+    // One agency loses its session, one is killed, and the others are notified that the attempt ended.
     federation.engines[0].hello("again");
     federation.restart(1);
     for (node, message) in sends(attempt.server.cancel()) {
@@ -93,8 +93,8 @@ fn an_abandoned_attempt_leaves_it_as_it_was() {
     assert!((0..5).all(|i| is_zero(&client_state(&federation, i))));
 }
 
-/// Killed with its vector on the way: the certificate, when it comes with the state, says that the
-/// vector is in the sum.
+/// A node is killed after sending its vector. The certificate that arrives with the state shows that the vector was
+/// summed.
 #[test]
 fn a_node_that_died_before_its_certificate_catches_up_with_the_others() {
     let (mut federation, facts) = federation();
@@ -150,7 +150,8 @@ pub(super) fn signed(federation: &Federation, state: &ModelState) -> ResultQc {
     }
 }
 
-/// The job went on for two rounds after its vector left: the newest certificate says nothing of it.
+/// The job continued for two rounds after the node's upload, so the latest certificate does not show whether the vector
+/// counted.
 #[test]
 fn a_node_that_cannot_tell_whether_its_vector_counted_sits_out() {
     let (mut federation, facts) = federation();
@@ -171,7 +172,7 @@ fn a_node_that_cannot_tell_whether_its_vector_counted_sits_out() {
     assert!(said, "{:?}", federation.notes);
 }
 
-/// A state with Adam's memory is longer too.
+/// Adam's moment estimates also make the state longer.
 #[test]
 fn a_state_of_three_vectors_is_caught_up_with() {
     let adam = job()
@@ -198,7 +199,7 @@ fn a_state_without_a_control_variate_is_refused_and_none_survives_the_job() {
     federation.give(0, ToNode::StateChunk(chunk));
     assert_eq!(federation.engines[0].job().unwrap().state().completed, 0);
     certify(&mut federation, &mut attempt);
-    // Without its half of the record a node does not go on: zeros would bias every later round.
+    // A node does not resume without its stored control variate, because zeros would bias every later round.
     let manifest = federation.persisted[1].iter().find_map(|record| match record {
         Record::Accepted { manifest, .. } => Some(manifest.clone()),
         _ => None,

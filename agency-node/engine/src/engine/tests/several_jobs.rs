@@ -1,4 +1,4 @@
-//! Several jobs that train at one node: each has what is its own, and together they keep to its limits.
+//! Tests of concurrent training jobs at one node, which keep separate state and together respect the node's limits.
 
 use std::collections::VecDeque;
 
@@ -21,7 +21,7 @@ fn next(federation: &mut Federation, nonce: &str) -> Job {
     federation.job.clone()
 }
 
-/// Everybody is in two jobs.
+/// Returns a federation that has accepted two jobs.
 fn two() -> (Federation, [Job; 2]) {
     let mut federation = Federation::new(JOB).taking_two().accepted();
     let jobs = [federation.job.clone(), next(&mut federation, "01")];
@@ -48,7 +48,7 @@ fn hello(federation: &mut Federation) -> Hello {
     hello
 }
 
-/// The jobs of which the first agency speaks when it looks again, and whether it says yes.
+/// Returns the jobs for which the first agency replies on reconsidering, and whether it accepts each.
 fn said(federation: &mut Federation) -> Vec<([u8; 32], bool)> {
     let answer = |frame| match frame {
         FromNode::JobReply(reply) => (reply.job, reply.answer == JobAnswer::Accepted),
@@ -173,7 +173,7 @@ fn a_restart_resumes_both_and_the_hello_begins_with_the_one_that_runs() {
         federation.agree(epoch)
     });
     assert_eq!(hello(&mut federation).training_jobs, 2);
-    // Under a policy that takes one by now.
+    // Restart under a policy that now allows only one job.
     federation.restart(0);
     for (runs, other) in [(0, 1), (1, 0)] {
         federation.job = jobs[runs].clone();

@@ -1,5 +1,5 @@
-//! A job that goes on from another's model begins at a node with that model alone: no round before it is here, nothing
-//! else in its place, and all of it again where a transfer was cut off.
+//! Tests of jobs that start from another job's model. No round starts before the model arrives, no other model is
+//! accepted, and an interrupted transfer is repeated in full.
 
 use tributary_job::version::FRESH_VERSION;
 use tributary_job::{ModelState, Start};
@@ -34,7 +34,7 @@ impl Old {
         Self { federation, state, certificate }
     }
 
-    /// A job that goes on from this one.
+    /// Returns a federation whose job continues from this one.
     fn next(&self, job: &str) -> Federation {
         let mut next = Federation::new(job);
         let (old, certificate) = (&self.federation.job, self.certificate.encode());
@@ -60,7 +60,7 @@ impl Old {
         (0..).zip(state.chunks(MAX_STATE_CHUNK_BYTES)).map(piece).collect()
     }
 
-    /// What the new job begins with.
+    /// Returns the new job's initial state.
     fn first(&self, next: &Federation) -> ModelState {
         let (parameters, normalisation) =
             (self.state.parameters.clone(), self.state.normalisation.clone());
@@ -68,7 +68,7 @@ impl Old {
     }
 }
 
-/// What the first agency is sent when the first round begins from this state.
+/// Returns the message that starts the first agency's first round from this state.
 fn round_start(federation: &Federation, facts: &EpochFacts, first: &ModelState) -> ServerMessage {
     let state_hash = first.hash(&federation.job.hash());
     let view = RoundView { state_hash, ..federation.view(0) };
@@ -94,7 +94,7 @@ fn no_round_begins_before_the_model_is_here() {
     }
     assert_eq!(next.engines[0].job().unwrap().state(), &first);
     assert_eq!(stored(&next), 1);
-    // Whoever was away gets it again.
+    // The state is sent again to a node that was offline.
     for piece in old.pieces() {
         next.give(0, piece);
     }
@@ -105,8 +105,8 @@ fn no_round_begins_before_the_model_is_here() {
     assert_eq!(next.reports.len(), 1);
 }
 
-/// Its steps become shorter by the rounds of training, of which the first one is round 0: there are no statistics. A
-/// node that counted otherwise than the others would part its control variate from the shared one.
+/// The learning rate decays with the training rounds, which start at round 0 because there is no statistics round. A
+/// node that counted differently would make its control variate inconsistent with the shared one.
 #[test]
 fn a_node_counts_the_rounds_of_training_as_everybody_does() {
     let local = "[training.local]\nepochs = 2\nbatch_size = 2\nlearning_rate = 0.5\ndecay = \
@@ -175,7 +175,7 @@ fn the_policy_bounds_the_job_to_go_on_from_as_well() {
     let old = Old::new(&JOB.replace("rounds = 3", "rounds = 200"));
     let JobAnswer::Refused { code, text, .. } = old.next(JOB).answer(0) else { panic!("accepted") };
     assert_eq!(code, RefusalCode::PolicyOperation);
-    assert!(text.to_string().contains("the job to go on from: 201 rounds, at most 100"), "{text}");
+    assert!(text.to_string().contains("the job to continue from: 201 rounds, at most 100"), "{text}");
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn an_offer_that_does_not_show_where_the_job_starts_from_is_refused() {
         next.start = start;
         let JobAnswer::Refused { code, text, .. } = next.answer(0) else { panic!("accepted") };
         assert_eq!(code, RefusalCode::BadManifest);
-        assert!(text.to_string().contains("the job to go on from"), "{text}");
+        assert!(text.to_string().contains("the job to continue from"), "{text}");
     }
     // Its parameters would mean something else.
     let mut wider = old.next(&JOB.replace("max = 10.0", "max = 20.0"));

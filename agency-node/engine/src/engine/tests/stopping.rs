@@ -1,4 +1,4 @@
-//! When a job is over, against an aggregator that says otherwise than the certified sums.
+//! Tests of job completion against an aggregator that contradicts the certified sums.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,7 @@ use crate::audit::Event;
 use crate::book::BookEntry;
 use crate::fixtures::{Federation, JOB, job_without_noise, sends};
 
-/// Nothing gains 8 nats: the second evaluation ends the job, or the first if it drowns in noise.
+/// No model improves by 8 nats, so the second evaluation stops the job, or the first if noise dominates it.
 const STOPS: &str = "\n[evaluation]\nholdout = 0.5\nbins = 4\nevery = 1\nkeep = \"best\"\n\
     [evaluation.stopping]\nmetric = \"log_loss\"\npatience = 1\nmin_improvement = 8.0\n";
 
@@ -35,7 +35,7 @@ impl Certified {
         Self { state: f.job.initial_state(), certificate: None }
     }
 
-    /// What every party believes about the next round, whether or not the job is over.
+    /// Returns the parties' view of the next round, even if the job is over.
     fn view(&self, f: &Federation, attempt: u16) -> RoundView {
         let operation = f.job.plan().operation(self.state.completed).unwrap();
         RoundView {
@@ -159,7 +159,7 @@ fn an_aggregator_that_calls_an_unfinished_job_completed_is_contradicted() {
     let end = certified.end(&f);
     f.give(0, end);
     assert!(outcomes(&f)[0].contains("not completed as the aggregator says"), "{:?}", outcomes(&f));
-    // The same words once they are true.
+    // The same message is accepted once the job is really complete.
     let mut f = federation(&job_without_noise());
     let facts = f.agree(1);
     let mut certified = Certified::first(&f);
@@ -207,7 +207,7 @@ fn a_state_with_another_history_than_the_certified_one_is_refused() {
     }
 }
 
-/// All evaluations are reserved in advance; what an early end leaves of the reservation goes back.
+/// All evaluations are reserved in advance. Early stopping frees the unused reservation.
 #[test]
 fn a_job_that_ends_early_gives_back_what_it_did_not_use() {
     let mut f = federation(JOB);

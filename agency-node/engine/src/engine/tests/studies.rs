@@ -1,4 +1,4 @@
-//! Studies at a node: stored and answered, decided once for many jobs, and what runs under them no longer than allowed.
+//! Tests that a node stores and answers studies, applies one decision to many jobs, and enforces their expiry.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,14 @@ use crate::fixtures::studies::{canonical, study};
 
 const END: &str = "2026-01-31T00:00:00Z";
 
-/// Offers a study to the first agency; what that says.
+/// Offers a study to the first agency and returns its replies.
 pub(super) fn offer(scene: &mut Scene, study: &Study) -> Vec<FromNode> {
     let offer = scene.federation.study_offer(study);
     scene.federation.give(0, offer)
 }
 
-/// Everybody hears of a study, and the job of the scene names it, whose columns the card shows. Its hash.
+/// Offers a study to all agencies and names it in the scene's job, whose columns the card shows. Returns the study's
+/// hash.
 pub(super) fn name_in_job(scene: &mut Scene, study: &Study) -> String {
     scene.federation.engines[0].set_cards(card(SHOWN));
     for i in 0..5 {
@@ -61,7 +62,7 @@ pub(super) fn answer(sent: &[FromNode]) -> (StudyAnswer, u64) {
     }
 }
 
-/// The first agency hears that a study is over; what that says.
+/// Tells the first agency that a study has ended, and returns its replies.
 pub(super) fn end(scene: &mut Scene, study: &Study) -> Vec<FromNode> {
     let ToNode::StudyOffer(mut offer) = scene.federation.study_offer(study) else {
         panic!("a study")
@@ -99,11 +100,11 @@ fn a_study_is_stored_and_answered_and_once_more_when_the_answer_changes() {
     let until = parse_time(END).unwrap().unix_timestamp().unsigned_abs();
     assert_eq!(answer(&scene.federation.reconsider(0)), (StudyAnswer::Approved, until));
     assert_eq!(scene.federation.reconsider(0), [], "it was said once");
-    // What was decided stands while the file is gone.
+    // The decision remains valid while the file is missing.
     *scene.federation.versions[0].lock().unwrap() = Err("no such file".into());
     scene.federation.time.0 = "2026-01-01T01:00:00Z".into();
     assert_eq!(scene.federation.reconsider(0), []);
-    // Another one is there: its researcher hears of it within seconds.
+    // A different version appears, and the researcher is notified within seconds.
     *scene.federation.versions[0].lock().unwrap() = Ok("v2".into());
     assert_eq!(scene.federation.reconsider(0), []);
     scene.federation.time.0 = "2026-01-01T01:00:10Z".into();
@@ -115,7 +116,7 @@ fn a_study_is_stored_and_answered_and_once_more_when_the_answer_changes() {
     let mut sources = BTreeMap::new();
     scene.federation.engines[0].withdraw_retired(&["d".to_owned()].into(), &mut sources);
     assert_eq!(answer(&scene.federation.reconsider(0)), (StudyAnswer::UnknownDataset, 0));
-    // In the next session nobody asks about a dataset that is not on offer. Earlier software knows no answers.
+    // The next session offers no studies of an unavailable dataset. Older aggregators do not support study answers.
     scene.federation.engines[0].hello("again");
     let welcome = Welcome {
         protocol_version: PROTOCOL_VERSION,
@@ -195,7 +196,7 @@ fn what_is_no_study_for_this_agency_is_neither_kept_nor_answered() {
         other => panic!("{other:?}"),
     };
     assert_eq!(scene.federation.give(0, forged), []);
-    // Of the day after tomorrow: its end would be within terms that are over by then.
+    // A request dated two days ahead would make the study appear to fit terms that expire before it ends.
     let late = Asked { on: "2026-01-03".into(), ..study("").asked };
     for other in [
         Study { asked: late, ..study("Delays") },
@@ -208,7 +209,7 @@ fn what_is_no_study_for_this_agency_is_neither_kept_nor_answered() {
     assert_eq!(stored(&scene), 0);
 }
 
-/// So many studies of one person are offered, and with each the node's people hear of it.
+/// Offers `studies` studies from one requester, each of which notifies the stewards.
 fn ask_often(scene: &mut Scene, by: &str, studies: usize) {
     for i in 0..studies {
         let asked = Asked { by: by.into(), ..study("").asked };
@@ -222,15 +223,15 @@ fn ask_often(scene: &mut Scene, by: &str, studies: usize) {
 #[test]
 fn studies_without_end_fill_no_disk() {
     let mut scene = Scene::new();
-    // One person leaves room for others.
+    // One researcher cannot fill the whole queue.
     ask_often(&mut scene, "researcher/ada", MAX_WAITING);
     assert_eq!(stored(&scene), MAX_WAITING / 2);
     ask_often(&mut scene, "researcher/bob", MAX_WAITING);
     ask_often(&mut scene, "researcher/eve", 1);
     assert_eq!(stored(&scene), MAX_WAITING);
-    // Put off, and not refused.
+    // The study is deferred, not refused.
     assert_eq!(answer(&offer(&mut scene, &study("another"))), (StudyAnswer::Waits, 0));
-    // Whoever decides makes room.
+    // A decision frees a place in the queue.
     revoke(&mut scene, &canonical(&study("number 0")).0);
     for _ in 0..2 {
         offer(&mut scene, &study("another"));
@@ -258,7 +259,7 @@ fn studies_that_are_opened_and_closed_in_a_loop_fill_no_disk() {
     let forgotten: Vec<String> = forgotten.flatten().collect();
     assert_eq!(stored(&scene) - forgotten.len(), 1 + MAX_WAITING);
     assert!(!forgotten.contains(&canonical(&first).0), "somebody had approved it");
-    // The audit record does not grow with them either.
+    // The audit log stays bounded too.
     assert!(scene.kinds().len() < 2 * MAX_WAITING, "{}", scene.kinds().len());
 }
 
@@ -285,14 +286,14 @@ fn a_job_waits_for_its_study_and_runs_as_soon_as_that_is_approved() {
     assert_eq!((&job.answer, told.answer), (&JobAnswer::Accepted, StudyAnswer::Approved));
     let book = scene.federation.book(0);
     assert_eq!(book.last().unwrap().body["study"], hash.as_str());
-    // A file that has changed voids the approval. The job stops, and a steward hears of the study at once.
+    // A changed file invalidates the approval. The job pauses, and a steward is immediately notified about the study.
     *scene.federation.versions[0].lock().unwrap() = Ok("v2".into());
     let sent = scene.federation.reconsider(0);
     let [FromNode::JobReply(job), FromNode::StudyReply(told)] = sent.as_slice() else {
         panic!("{sent:?}")
     };
     assert_eq!((code(&job.answer), told.answer), (RefusalCode::NotApproved, StudyAnswer::Waits));
-    // The next one is not asked about at all.
+    // The study's next job is accepted without asking a steward.
     let mut next = Scene::new();
     let hash = name_in_job(&mut next, &study("Delays"));
     approve(&mut next, &hash, "v1");
@@ -317,7 +318,7 @@ fn three_jobs_take_no_more_than_their_study_may() {
     let scene = Scene::new();
     let cost = job_cost(&scene.federation.job).unwrap().unwrap();
     let identity = scene.federation.setup(0).identity;
-    // A book in which so many such jobs of a study are in progress, and what they come to.
+    // Builds a ledger with `jobs` open jobs of a study, and computes their total cost.
     let with = |study: &str, jobs: usize| {
         let mut book = Book::replay(&scene.federation.book(0)).unwrap();
         for job in 0..jobs {
@@ -373,7 +374,7 @@ fn a_question_beside_a_job_takes_from_what_their_study_may() {
     }
 }
 
-/// Nobody looks at the single job, so it reads what the card shows.
+/// No steward reviews the individual job, so it may read only the columns on the card.
 #[test]
 fn what_an_approved_study_reads_is_on_the_card() {
     let answer = |is_question: bool, cards: BTreeMap<String, String>| {
@@ -391,7 +392,7 @@ fn what_an_approved_study_reads_is_on_the_card() {
         let code = |cards| code(&answer(is_question, cards));
         assert_eq!(code(BTreeMap::new()), RefusalCode::NotApproved);
         assert_eq!(code(card(x)), RefusalCode::NotApproved);
-        // A question by a hidden one is refused as if it were missing, whoever would approve it.
+        // A query on a hidden column is refused as if the column were missing, regardless of approvals.
         let wanted =
             if is_question { RefusalCode::SchemaMismatch } else { RefusalCode::NotApproved };
         assert_eq!(code(card(&format!("{x}, {hidden}"))), wanted);
@@ -407,7 +408,7 @@ fn a_study_ends_with_the_access_of_whoever_asked_and_nobody_is_asked_about_it_an
     offer(&mut scene, &waits);
     scene.consent.studies.insert(canonical(&waits).0, waits.clone());
     approve(&mut scene, &hash, "v1");
-    // Each session says it again; one that is not known is not even kept.
+    // The end of a study is repeated in each session. An unknown study is not stored.
     for study in [&approved, &waits, &approved, &study("Runways")] {
         assert_eq!(end(&mut scene, study), []);
     }
@@ -421,9 +422,9 @@ fn a_study_ends_with_the_access_of_whoever_asked_and_nobody_is_asked_about_it_an
     assert!(revoked.contains("revoked by the aggregator") && revoked.ends_with("any more"));
     assert!(denied.contains("denied by the aggregator"), "{denied}");
     assert_eq!(scene.kinds()[2..], ["study-revoked", "study-denied"]);
-    // A job that names it all the same.
+    // A job that still names the ended study is refused.
     assert_eq!(code(&scene.answer()), RefusalCode::ApprovalRefused);
-    // Somebody approves it later.
+    // A steward approves the study after it has ended.
     for record in &scene.federation.persisted[0] {
         if let Record::StudyEnded { study, decision, .. } = record {
             scene.consent.decide(study, decision.clone());

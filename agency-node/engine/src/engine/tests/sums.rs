@@ -1,4 +1,4 @@
-//! Uploads: what is paid for, and how often a vector may leave.
+//! Tests which uploads are charged, and how often a vector may be sent.
 
 use tributary_job::Operation;
 use tributary_secagg::NodeSet;
@@ -44,7 +44,7 @@ fn without_noise_a_round_may_be_made_again_with_the_same_vector_alone() {
         let [first, second] = &vectors(&federation, i)[..] else { panic!("two uploads") };
         assert!(first == second && first.len() == 64);
     }
-    // Other records make another vector: the difference of two sums would be theirs.
+    // Different records give a different vector, and the difference of the two sums would reveal them.
     federation.change_table(2, &TABLE.replace('1', "4"));
     federation.restart(2);
     let facts = federation.agree(3);
@@ -65,7 +65,7 @@ fn without_noise_a_part_of_the_roster_gets_no_sum() {
     exact.attempt(0, &facts, partial.clone());
     assert_eq!(exact.reports, [0, 1, 2, 3].map(|i| (i, ReportCode::ProtocolFault)));
     assert!((0..5).all(|i| uploads(&exact, i).is_empty()));
-    // With noise a part of the roster is fine: that is what the floor of survivors is for.
+    // With noise, a subset of the roster is allowed, down to the minimum number of survivors.
     let mut noisy = Federation::new(JOB).accepted();
     let facts = noisy.agree(1);
     let server = noisy.attempt(0, &facts, partial.clone());
@@ -103,7 +103,7 @@ fn with_noise_every_attempt_is_charged_up_to_the_planned_number() {
     (0..5).for_each(|i| federation.restart(i));
     let facts = federation.agree(2);
     federation.attempt(0, &facts, everybody.clone());
-    // The same attempt in another epoch is the same attempt to the book.
+    // The ledger treats the same attempt number in another epoch as the same attempt.
     assert_eq!(federation.reports, [0, 1, 2, 3, 4].map(|i| (i, ReportCode::AttemptSpent)));
     federation.attempt(2, &facts, everybody);
     assert!((0..5).all(|i| uploads(&federation, i) == [(0, 0), (0, 1), (0, 2)]));

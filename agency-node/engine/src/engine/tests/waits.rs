@@ -1,4 +1,4 @@
-//! What stops a job here for a while and not for good: a policy that is gone, a disk that takes nothing.
+//! Tests of temporary stops: a missing policy and an unwritable disk.
 
 use tributary_secagg::{NodeSet, ServerMessage, ServerRound};
 use tributary_wire::session::{FromNode, JobAnswer, RefusalCode, Report, ReportCode};
@@ -36,7 +36,7 @@ fn without_a_policy_a_job_stands_still_and_goes_on_when_there_is_one_again() {
 #[test]
 fn an_offer_without_a_policy_waits_for_one_and_is_not_refused() {
     let mut federation = Federation::new(JOB);
-    // By the policy from before it would be refused for good.
+    // The previous policy would refuse the job permanently.
     let strict = crate::policy::Policy { datasets: Vec::new(), ..policy() };
     federation.engines[0].set_policy(strict);
     federation.engines[0].suspend("no policy at x");

@@ -1,4 +1,4 @@
-//! What a job would do here: its [`Brief`] in words.
+//! Renders a job's [`Brief`].
 
 use tributary_render::{Section, Table, Text, literal};
 use tributary_value::number::thousands;
@@ -7,10 +7,10 @@ use super::{approvals, requester, short};
 use crate::consent::Decision;
 use crate::consent::brief::{Brief, Budget, Data, Member, NamedStudy, Privacy, Work};
 
-/// All of it but its name and purpose.
+/// Renders all sections of a job's brief, without its name and purpose.
 pub fn job(brief: &Brief) -> Vec<Section> {
     let privacy = about_privacy(&brief.privacy).say(format!(
-        "Sums of at least {} agencies are opened; {} colluding agencies are allowed for.",
+        "Sums of at least {} agencies are opened; {} colluding agencies are tolerated.",
         brief.least_survivors, brief.colluders
     ));
     let refused = brief
@@ -52,7 +52,7 @@ fn who_asks(brief: &Brief) -> Section {
         ),
     };
     let person = brief.requester.as_ref().map(|one| one.member.clone()).unwrap_or_default();
-    let section = Section::new("Who asks").facts([
+    let section = Section::new("Requester").facts([
         ("person", &person),
         ("aggregator", address),
         ("its pinned key", key),
@@ -64,7 +64,7 @@ fn who_asks(brief: &Brief) -> Section {
     requester::describe(section, brief.requester.as_ref()).warn(unknown)
 }
 
-/// Where a model is trained.
+/// Describes the computation of a training job.
 fn what_runs(work: &Work) -> Vec<String> {
     let mut lines = vec![format!("{}, {} parameters", work.model, work.parameters)];
     if !work.personal.is_empty() {
@@ -75,14 +75,14 @@ fn what_runs(work: &Work) -> Vec<String> {
         ));
     }
     lines.extend(work.from_job.as_ref().map(|other| {
-        format!("it goes on from the model of job {other}; what that one has released about the same records counts, too")
+        format!("it continues from the model of job {other}; what that one has released about the same records counts, too")
     }));
     let first = if work.statistics { "one round of statistics, then " } else { "" };
     let rounds = format!("{first}{} rounds of training", work.training_rounds);
     lines.push(match (work.local_epochs, work.local_steps) {
         (_, Some(k)) => format!(
-            "{rounds}, with {k} steps in each, which are corrected by what this node has learnt of its own records and keeps \
-             to itself until the job ends (SCAFFOLD)"
+            "{rounds}, with {k} steps in each, which are corrected by a control variate that this node computes from \
+             its records and keeps private until the job ends (SCAFFOLD)"
         ),
         (0, None) => format!("{rounds}, one step of training in each"),
         (n, None) => format!("{rounds}, with {n} passes over the records in each"),
@@ -95,7 +95,7 @@ fn what_runs(work: &Work) -> Vec<String> {
     lines
 }
 
-/// A time in the largest unit that suits it: it is an estimate.
+/// Formats an estimated duration in the largest suitable unit.
 fn lasting(seconds: f64) -> String {
     match seconds {
         s if s <= 1.0 => "a second or less".to_owned(),
@@ -119,7 +119,7 @@ fn on_which_data(data: &Data) -> Section {
         [] => None,
         columns => Some(format!("your card does not have {}", columns.join(", "))),
     };
-    Section::new("On which data")
+    Section::new("Data used")
         .facts([
             ("dataset", data.dataset.clone()),
             ("version now", version),
@@ -141,7 +141,7 @@ fn about_privacy(privacy: &Privacy) -> Section {
     let rows = privacy.epsilon.iter().map(|(who, epsilon)| [who.clone(), format!("{epsilon:.3}")]);
     section
         .say(format!("Epsilon per {unit} and for the whole job, at delta {:e}:", privacy.delta))
-        .table(Table::of_numbers("Epsilon by who looks", ["against", "epsilon"]).rows(rows))
+        .table(Table::of_numbers("Epsilon by adversary", ["against", "epsilon"]).rows(rows))
 }
 
 fn about_budget(budget: &Budget) -> Section {
@@ -154,19 +154,19 @@ fn about_budget(budget: &Budget) -> Section {
     };
     let beyond = times.iter().filter(|(_, _, after, limit)| after > limit);
     let beyond =
-        beyond.map(|(time, ..)| format!("It does not fit: {time} it is more than the limit."));
+        beyond.map(|(time, ..)| format!("It does not fit: {time} it exceeds the limit."));
     let share = budget.share.map(|share| {
         format!(
-            "This question takes up to {:.2} % of the whole budget: less if no attempt has to be repeated.",
+            "This query takes up to {:.2} % of the whole budget: less if no attempt has to be repeated.",
             share * 100.0
         )
     });
     let table = Table::of_numbers(
-        "What the job takes of the budget",
+        "Budget cost of the job",
         ["epsilon", "now", "with this job", "limit"],
     );
     Section::new("Budget")
-        .say(format!("As the book counts it, at delta {:e}:", budget.delta))
+        .say(format!("According to the budget ledger, at delta {:e}:", budget.delta))
         .table(table.rows(times.map(row)))
         .warn(beyond)
         .say(share.unwrap_or_default())

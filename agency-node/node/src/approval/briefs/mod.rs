@@ -1,4 +1,4 @@
-//! What a data steward reads before a decision: a job or a study, told once for the terminal and for the desk.
+//! Renders the brief of a job or study for a data steward. The terminal and the desk share these sections.
 
 mod job;
 mod requester;
@@ -11,13 +11,13 @@ use crate::consent::{ANY_VERSION, Given};
 pub use job::job;
 pub use study::{study, terms};
 
-/// Where a request stands, and since when it is known. `warnings` are about the table.
+/// Renders a request's status and the time of its first offer. `warnings` concern the table.
 pub fn stands(state: &str, why: &str, first_offered: &str, warnings: &[String]) -> Section {
     let facts = [("state", state), ("why", why), ("first offered", first_offered)];
-    Section::new("Where it stands").facts(facts).warn(warnings)
+    Section::new("Status").facts(facts).warn(warnings)
 }
 
-/// Who has approved a job or a study, and how many are missing. `refusal` is what ended that, if something did.
+/// Renders the approvals of a job or study and the number still needed, or the `refusal` that cancelled them.
 fn approvals(approvals: &[Given], people: u32, refusal: Option<String>) -> Section {
     let line = |given: &Given| {
         let Given { steward, issued, expires, dataset_version, problem } = given;
@@ -36,11 +36,11 @@ fn approvals(approvals: &[Given], people: u32, refusal: Option<String>) -> Secti
     let missing = match (people as usize).saturating_sub(hold) {
         0 => None,
         _ if people < 2 => None,
-        1 => Some("one more has to".to_owned()),
-        missing => Some(format!("{missing} more have to")),
+        1 => Some("one more approval is needed".to_owned()),
+        missing => Some(format!("{missing} more approvals are needed")),
     };
     let missing = missing.map(|more| format!("{hold} of {people} people have approved it: {more}"));
-    let nobody = approvals.is_empty().then(|| "nobody has decided about it yet".to_owned());
+    let nobody = approvals.is_empty().then(|| "no decision has been made yet".to_owned());
     let section = Section::new("Approvals");
     match refusal {
         Some(refusal) => section.warn([refusal]),
@@ -48,7 +48,7 @@ fn approvals(approvals: &[Given], people: u32, refusal: Option<String>) -> Secti
     }
 }
 
-/// The beginning of a hash, which names a request.
+/// Returns the hash prefix that identifies a request.
 fn short(hash: &str) -> &str {
     hash.get(..12).unwrap_or(hash)
 }

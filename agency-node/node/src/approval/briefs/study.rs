@@ -1,4 +1,4 @@
-//! What somebody asks for with a study: its [`StudyBrief`] in words.
+//! Renders a [`StudyBrief`].
 
 use tributary_job::Operation;
 use tributary_job::catalogue::{Research, Study, Unshown};
@@ -8,7 +8,7 @@ use super::{approvals, requester};
 use crate::consent::Decision;
 use crate::consent::brief::{StudyBrief, TermFit};
 
-/// All of it but its title and purpose.
+/// Renders all sections of a study's brief, without its title and purpose.
 pub fn study(brief: &StudyBrief) -> Vec<Section> {
     let study = &brief.asks;
     let ethics = match study.ethics.as_str() {
@@ -20,11 +20,11 @@ pub fn study(brief: &StudyBrief) -> Vec<Section> {
         let approvals = approvals(&brief.approvals, brief.people, refusal);
         return vec![who(brief), joining(project, study), budget(brief), approvals];
     }
-    let later = "But a job waits for you whose model's documents name this agency, one whose bounds were read from a table, and one \
-                 that brings a network of its own, unless your approval covers those (`--own-networks`).";
+    let later = "A job still needs your approval if its model's documents name this agency, if its bounds were read from a \
+     table, or if it uses a custom network, unless your approval covers those (`--own-networks`).";
     vec![
         who(brief),
-        Section::new("What for").facts([
+        Section::new("Purpose").facts([
             ("research", research(study).as_str()),
             ("commercial", if study.commercial { "yes" } else { "no" }),
             ("ethics", ethics),
@@ -32,8 +32,8 @@ pub fn study(brief: &StudyBrief) -> Vec<Section> {
         Section::new("What may be computed")
             .list(study.operations.iter().copied().map(operation))
             .say(format!(
-                "By any job on {} that names this study, until {}, the whole day in UTC. Once it is approved, nobody is asked \
-                 about each job; the policy's bounds hold for all of them.",
+                "By any job on {} that names this study, until {}, the whole day in UTC. Once it is approved, its \
+                 jobs need no further approval; the policy's bounds hold for all of them.",
                 study.dataset, study.until
             ))
             .say(Text::marked(if brief.may_train() { later } else { "" })),
@@ -49,16 +49,16 @@ fn who(brief: &StudyBrief) -> Section {
     let facts = [
         ("person", &study.asked.by),
         ("on", &study.asked.on),
-        ("by the word of the aggregator", address),
+        ("according to the aggregator", address),
         ("with the pinned key", key),
         (brief.kind, &brief.study),
     ];
     let project = study.project.iter().filter(|_| !study.charter);
     let facts = facts.into_iter().chain(project.map(|name| ("project", name)));
-    requester::describe(Section::new("Who asks").facts(facts), brief.requester.as_ref())
+    requester::describe(Section::new("Requester").facts(facts), brief.requester.as_ref())
 }
 
-/// What it means to approve a project.
+/// Explains the consequences of approving a project.
 fn joining(project: &str, charter: &Study) -> Section {
     let agencies = match charter.agencies.is_empty() {
         true => "all that have the dataset".to_owned(),
@@ -73,10 +73,10 @@ fn joining(project: &str, charter: &Study) -> Section {
     Section::new("What it means to join")
         .facts(facts)
         .say(
-            "Jobs, questions and studies of the project are refused here until you approve it, and from the moment that \
-             you revoke that. Each of them still needs what it would need without a project.",
+            "Jobs, queries and studies of the project are refused here until you approve it, and from the moment \
+             that you revoke that. Each of them still needs the approvals that it would need without a project.",
         )
-        .say("The central team decides who its members are. Among researchers they alone see what it finds.")
+        .say("The central team decides who its members are. Other researchers cannot see its results.")
 }
 
 fn columns(brief: &StudyBrief) -> Section {
@@ -93,7 +93,7 @@ fn columns(brief: &StudyBrief) -> Section {
     let hidden =
         about(hidden, &|names| format!("your card hides {names}, which the study does not change"));
     let others = about(not_on_card, &|names| {
-        format!("your card does not have {names}: with the study you show them")
+        format!("your card does not have {names}: approving the study makes them readable")
     });
     Section::new("Which columns its jobs read")
         .say(readable)
@@ -104,11 +104,11 @@ fn columns(brief: &StudyBrief) -> Section {
 fn budget(brief: &StudyBrief) -> Section {
     let mut lines = vec![("all its jobs together, at most", brief.asks.epsilon.to_string())];
     if let Some(budget) = &brief.budget {
-        lines.push(("taken by them so far", format!("{:.3}", budget.taken)));
-        lines.push(("left for everybody", format!("{:.3} of {}", budget.left, budget.limit)));
+        lines.push(("spent by them so far", format!("{:.3}", budget.taken)));
+        lines.push(("left for all jobs", format!("{:.3} of {}", budget.left, budget.limit)));
     }
     let none = brief.budget.is_none().then_some("The dataset has no budget here.");
-    Section::new("Budget").say("In epsilon, as the book counts it:").facts(lines).warn(none)
+    Section::new("Budget").say("In epsilon, according to the budget ledger:").facts(lines).warn(none)
 }
 
 /// How the study fits each code of its dataset's terms.
@@ -149,11 +149,11 @@ fn operation(kind: Operation) -> String {
     } else if kind.compares_groups() {
         "sums that compare how a model treats groups of people"
     } else if kind.answers() {
-        "answers to questions: counts, means and other figures"
+        "answers to queries: counts, means and other figures"
     } else if kind.trains() {
         "training of models"
     } else if kind.measures() {
-        "counts and losses that say how good a model is"
+        "counts and losses that evaluate a model"
     } else {
         "sums that a job needs before it trains"
     };

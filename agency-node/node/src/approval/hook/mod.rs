@@ -1,11 +1,11 @@
-//! The operator's own program for jobs and studies that wait for a data steward: it may send a mail or open a ticket.
+//! The `on_request` hook: a program that the operator configures to run when a job or study needs a data steward, for
+//! example to send mail or open a ticket.
 //!
-//! Started directly and never by a shell: names and titles are the words of whoever wrote them, and reach the
-//! program as variables of its environment. One runs at a time, beside everything else, so that none holds up a
-//! round.
+//! The program is started directly, never through a shell. Names and titles are untrusted and are passed in environment
+//! variables. Calls run one at a time in the background, so they never delay a round.
 //!
-//! A job counts as told when the program has ended well for it, and the database knows which are not told yet. So a call
-//! that failed, or that ended with the daemon, is made again: every job is told at least once, and now and then twice.
+//! A request is marked as notified in the database once the program succeeds. A call that failed or was interrupted by
+//! shutdown is repeated, so delivery is at least once.
 
 mod retries;
 mod run;
@@ -25,17 +25,17 @@ use self::run::{PendingJob, run};
 use crate::engine::{Output, Record};
 use crate::state::storage::{Storage, StorageError};
 
-/// Longest time that the program may take.
+/// Maximum running time of the program.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Until the database is asked again after it could not answer.
+/// Delay before retrying after a database error.
 const UNREAD: Duration = Duration::from_secs(10);
 
-/// Jobs and studies (their hashes, hex) of which these outputs say whether a data steward's approval is asked. It may be
-/// asked no more: another policy or card can let them pass, or exclude a study.
+/// Returns the hex hashes of the jobs and studies in these outputs, each with whether it needs a steward's approval. A
+/// new policy or card can remove that need, by authorising a request or excluding a study.
 pub fn asked_approvals(outputs: &[Output]) -> Vec<(String, bool)> {
     let is_for_steward = |answer: &JobAnswer| match answer {
-        // Nobody can decide anything while the data cannot be read or the model is missing.
+        // No decision is possible while the dataset is unreadable or the model is missing.
         JobAnswer::Refused { code: RefusalCode::NotApproved, detail, .. } => {
             !detail.is_some_and(RefusalDetail::replaces_code)
         }
@@ -62,14 +62,15 @@ pub fn asked_approvals(outputs: &[Output]) -> Vec<(String, bool)> {
     outputs.iter().filter_map(pending).collect()
 }
 
-/// Calls the program for every job of which it has yet to hear, for as long as this lives.
+/// Handle of the task that runs the program for each unnotified request. Dropping it stops the task.
 #[derive(Debug, Default)]
 pub struct Hook {
     calls: Option<(Arc<Notify>, JoinHandle<()>)>,
 }
 
 impl Hook {
-    /// For a program and its arguments; without a program nothing is called. Begins with what an earlier daemon has left.
+    /// Starts the task for a program and its arguments, beginning with requests left by an earlier daemon. An empty
+    /// command disables the hook.
     pub fn new(command: &[String], storage: &Storage) -> Self {
         let Some((program, arguments)) = command.split_first() else { return Self::default() };
         let news = Arc::new(Notify::new());
@@ -82,7 +83,7 @@ impl Hook {
         Self { calls: Some((news.clone(), tokio::spawn(calls.make(news)))) }
     }
 
-    /// There is a further job to tell of. Waits for nothing.
+    /// Wakes the task because there is a new request. Does not block.
     pub fn notify(&self) {
         if let Some((news, _)) = &self.calls {
             news.notify_one();
@@ -98,7 +99,7 @@ impl Drop for Hook {
     }
 }
 
-/// What makes the calls.
+/// The state of the task that runs the program.
 struct Calls {
     program: String,
     arguments: Vec<String>,
@@ -119,7 +120,7 @@ impl Calls {
         }
     }
 
-    /// What is to be done. A database that cannot answer does not say that nobody waits.
+    /// Returns the next action. A database error is retried, because it does not mean that no request is pending.
     async fn next(&mut self) -> Next {
         match self.waiting().await {
             Ok(waiting) => self.retries.next(waiting, Instant::now()),
@@ -130,7 +131,7 @@ impl Calls {
         }
     }
 
-    /// The jobs and studies of which the program has yet to hear.
+    /// Returns the jobs and studies that have not been notified.
     async fn waiting(&self) -> Result<Vec<PendingJob>, StorageError> {
         let job = |(job, manifest): (String, String)| {
             let spec = Manifest::from_canonical(&manifest).ok()?.spec;
@@ -140,7 +141,7 @@ impl Calls {
         let study = |(job, text): (String, String)| {
             let study = Study::from_canonical(&text).ok()?;
             let (kind, Study { dataset, title, .. }) = (study.word(), study);
-            // Of the same letters as the name of a job: scripts from before there were studies may count on them.
+            // Use only the characters of a job name, because scripts that predate studies may rely on that.
             let name = format!("study-{}", job.get(..12).unwrap_or(&job));
             Some(PendingJob { job, name, dataset, kind, title })
         };
@@ -171,8 +172,8 @@ impl Calls {
             }
             None => tracing::error!(
                 job = %name,
-                "on_request: {program}: {why}. It is not tried again until the node is restarted: make sure that \
-                 somebody checks `agency-node study list`"
+                "on_request: {program}: {why}. It is not tried again until the node is restarted: make sure that a \
+                 steward checks `agency-node study list`"
             ),
         }
     }

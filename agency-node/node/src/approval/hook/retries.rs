@@ -1,13 +1,13 @@
-//! When the program is called for which job: at once, after a failure with growing pauses, and not for ever.
+//! Schedules the hook's calls: immediately at first, and then a limited number of retries with increasing delays.
 //!
-//! Knows no program and no clock.
+//! This module neither runs the program nor reads the clock.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::run::PendingJob;
 
-/// Pauses after each failure; after one more the program is given up.
+/// The delay after each failure. One further failure ends the retries.
 const PAUSES: [Duration; 4] = [
     Duration::from_secs(10),
     Duration::from_secs(60),
@@ -15,14 +15,14 @@ const PAUSES: [Duration; 4] = [
     Duration::from_secs(3600),
 ];
 
-/// Until the database is asked again where nothing is due.
+/// Interval for polling the database when nothing is due.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// What failed so far.
+/// The failed calls, by request.
 #[derive(Debug, Default)]
 pub(super) struct RetrySchedule(BTreeMap<String, Failed>);
 
-/// The calls for one job.
+/// The failed calls for one request.
 #[derive(Debug, Default)]
 struct Failed {
     times: usize,
@@ -30,17 +30,17 @@ struct Failed {
     due: Option<Instant>,
 }
 
-/// What is to be done.
+/// The hook's next action.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
     /// Call the program for this job.
     Call(PendingJob),
-    /// Nothing for so long, unless a further job comes.
+    /// Wait for this duration, or until a new request arrives.
     Wait(Duration),
 }
 
 impl RetrySchedule {
-    /// Which of the jobs that wait is next. What is known of others is forgotten.
+    /// Selects the next pending request, and forgets the failures of requests that are no longer pending.
     pub(super) fn next(&mut self, waiting: Vec<PendingJob>, now: Instant) -> Next {
         self.0.retain(|job, _| waiting.iter().any(|pending| pending.job == *job));
         let mut pause = IDLE;
@@ -55,7 +55,7 @@ impl RetrySchedule {
         Next::Wait(pause)
     }
 
-    /// A call has failed: how long until the next one, if there is one.
+    /// Records a failure and returns the delay until the next retry, if there is one.
     pub(super) fn failed(&mut self, job: &str, now: Instant) -> Option<Duration> {
         let failed = self.0.entry(job.to_owned()).or_default();
         let pause = PAUSES.get(failed.times).copied();
@@ -64,7 +64,7 @@ impl RetrySchedule {
         pause
     }
 
-    /// There is no further call for a job.
+    /// Stops retrying a request.
     pub(super) fn give_up(&mut self, job: &str) {
         self.0.entry(job.to_owned()).or_default().due = None;
     }
@@ -88,7 +88,7 @@ mod tests {
         for _ in PAUSES {
             let pause = retries.failed("a", now).unwrap();
             assert!(pause > last);
-            // One that fails holds up no other.
+            // A failing call does not delay other requests.
             assert_eq!(retries.next(all(), now), Next::Call(pending("b")));
             assert_eq!(retries.next(vec![pending("a")], now), Next::Wait(pause.min(IDLE)));
             (now, last) = (now + pause, pause);
@@ -96,7 +96,7 @@ mod tests {
         }
         assert_eq!(retries.failed("a", now), None);
         assert_eq!(retries.next(vec![pending("a")], now + IDLE), Next::Wait(IDLE));
-        // Told, or over: forgotten. If it comes again it is new.
+        // Notified or finished requests are dropped. If one reappears, it is treated as new.
         assert_eq!(retries.next(Vec::new(), now), Next::Wait(IDLE));
         assert_eq!(retries.next(vec![pending("a")], now), Next::Call(pending("a")));
         retries.give_up("a");

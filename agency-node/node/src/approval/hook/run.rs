@@ -16,11 +16,11 @@ pub(super) struct PendingJob {
     pub(super) dataset: String,
     /// `job`, `study` or `project`.
     pub(super) kind: &'static str,
-    /// A study's title, of any letters; a job's name once more.
+    /// A study's title, which may contain any characters, or a job's name.
     pub(super) title: String,
 }
 
-/// Runs the program to its end, but not longer than `patience`.
+/// Runs the program until it exits or `timeout` elapses.
 ///
 /// # Errors
 /// How it failed.

@@ -1,5 +1,5 @@
-//! The program is called with the job in its environment until it has heard of it, and no word of others reaches a
-//! shell.
+//! Tests that the hook receives each request in its environment until it succeeds, and that untrusted text never
+//! reaches a shell.
 
 use tributary_wire::Text;
 use tributary_wire::session::{JobReply, StudyReply};
@@ -63,12 +63,12 @@ fn a_program_that_fails_or_hangs_is_named_and_harms_nothing() {
     let fails = run("/bin/sh", &["-c".into(), "exit 3".into()], &job("j"), PATIENCE);
     assert!(fails.unwrap_err().contains("exit status: 3"));
     let hangs = run("/bin/sleep", &["60".into()], &job("j"), Duration::from_millis(100));
-    assert!(hangs.unwrap_err().contains("ended after"));
+    assert!(hangs.unwrap_err().contains("killed after"));
     let gone = run("/no/such/program", &[], &job("j"), PATIENCE);
     assert!(gone.unwrap_err().contains("cannot be started"));
 }
 
-/// As where the disk has taken nothing for a while: the daemon goes on with another hook.
+/// This happens after a disk outage, when the daemon continues with a new hook.
 #[cfg(unix)]
 #[tokio::test]
 async fn a_call_that_has_outlived_its_hook_ends_before_the_next_begins() {
@@ -105,7 +105,7 @@ async fn a_database_that_cannot_answer_is_asked_again_soon_and_no_failure_is_for
     assert!(matches!(next, Next::Wait(pause) if pause > Duration::ZERO), "{next:?}");
 }
 
-/// Its title is of any letters, and is not where scripts for jobs look for a name.
+/// A title may contain any characters, so it is not passed in the variable for a job's name.
 #[tokio::test]
 async fn a_study_is_told_by_its_hash_and_its_title_apart() {
     let dir = tempfile::tempdir().unwrap();
@@ -157,7 +157,7 @@ async fn a_job_is_told_until_a_call_has_ended_well_and_then_never_again() {
     assert!(storage.mark_steward_asked(&job).await.unwrap());
     failing.notify();
     calls(1).await;
-    // The daemon ends before the program has heard of it; the next one goes on.
+    // The daemon stops before the hook succeeds, and retries after a restart.
     drop(failing);
     assert_eq!(storage.not_notified().await.unwrap().len(), 1);
     let hook = Hook::new(&script("exit 0"), &storage);

@@ -1,4 +1,4 @@
-//! `agency-node budget`: what each dataset's records have cost so far, and the evidence for it.
+//! The `agency-node budget` commands, which report each dataset's privacy spending and its evidence.
 
 pub(crate) mod book;
 pub(crate) mod plan;
@@ -12,55 +12,55 @@ use crate::commands::budget::plan::PlanArgs;
 use crate::commands::support::context::{self, note_done};
 use crate::commands::support::names::DatasetArgument;
 
-/// Look at what has been spent of each dataset's privacy budget.
+/// Inspect and manage each dataset's privacy budget.
 #[derive(Debug, Subcommand)]
 pub enum Budget {
-    /// Spent, reserved and left, per dataset, and the head of the book.
+    /// Show the spent, reserved and remaining budget of each dataset, and the head of the budget ledger.
     Show(Listing),
-    /// Show whether a job would fit into the remaining budget, and what would. Changes nothing.
+    /// Show whether a job would fit the remaining budget, and how many rounds would. Changes nothing.
     Plan(PlanArgs),
-    /// Lower the limit of a dataset's budget, for good. A running daemon pauses for it.
+    /// Permanently lower the limit of a dataset's budget. A running daemon pauses briefly.
     ///
-    /// A lower limit promises more about everything that was released and will be. It also makes room again where
-    /// jobs have used up the part of delta that is kept for masking, sampler and cryptography.
+    /// A lower limit is a stronger guarantee for all past and future releases. It also makes room if jobs have used up
+    /// the part of delta that is reserved for masking, sampling and cryptography.
     Tighten {
         #[command(flatten)]
         dir: Dir,
         #[command(flatten)]
         dataset: DatasetArgument,
-        /// Most epsilon that all jobs together may spend from now on, the earlier ones included.
+        /// The new maximum total epsilon of all jobs, including past ones.
         #[arg(long, value_name = "EPSILON")]
         epsilon_limit: f64,
     },
-    /// Add what another budget book of this agency has spent. A running daemon pauses for it.
+    /// Add the spending from another budget ledger of this agency. A running daemon pauses briefly.
     ///
-    /// For a copy of this directory that ran beside it (a machine that was replaced and left on), and for a new
-    /// enrolment of an agency that had a budget before: nobody's budget may be spent twice. A node that stays away from
-    /// the aggregator because of that book connects again.
+    /// Use this if a copy of this directory ran concurrently, such as on a replaced machine that was left on, or if the
+    /// agency enrolled again after spending budget. It prevents a budget from being spent twice. A node that refuses to
+    /// connect because of that ledger connects again.
     Absorb {
         #[command(flatten)]
         dir: Dir,
-        /// The other book, as `budget export` prints it.
+        /// The other ledger, as `budget export` prints it.
         #[arg(value_name = "BOOK.jsonl")]
         file: PathBuf,
-        /// The signing key of the other book, hex, if it is not this node's: that of an earlier enrolment.
+        /// The other ledger's signing key in hex, if it is from an earlier enrolment and differs from this node's.
         #[arg(long)]
         key: Option<String>,
     },
-    /// Print the hash-chained book as JSON lines, for an auditor or for safekeeping.
+    /// Print the hash-chained budget ledger as JSON lines, for an auditor or for safekeeping.
     Export(Dir),
-    /// Check the book's chain, signatures and sums, and that it is the newest.
+    /// Verify the budget ledger's hash chain, signatures and totals, and that it is up to date.
     Verify {
         #[command(flatten)]
         dir: Dir,
-        /// Check also that this earlier export is the beginning of the book.
+        /// Also check that this earlier export is a prefix of the ledger.
         #[arg(long, value_name = "BOOK.jsonl")]
         export: Option<PathBuf>,
-        /// Check also that the book contains this head, as `budget show` prints it.
+        /// Also check that the ledger contains this head, as printed by `budget show`.
         #[arg(long, value_name = "LENGTH:HASH")]
         head: Option<String>,
     },
-    /// Check an exported book with an agency's signing key alone, and show what it adds up to.
+    /// Verify an exported budget ledger using only the agency's signing key, and show its totals.
     Audit {
         /// The export.
         #[arg(value_name = "BOOK.jsonl")]
@@ -69,8 +69,8 @@ pub enum Budget {
         #[arg(long)]
         key: String,
     },
-    /// Repair a book that is behind its head file, or behind what the aggregator has heard of, after an older state was
-    /// put back. A running daemon pauses for it; a job in progress is ended here.
+    /// Repair a budget ledger that is behind its head file or the aggregator's record of it, after an older state was
+    /// restored. A running daemon pauses, and jobs in progress end at this node.
     Recover {
         #[command(flatten)]
         dir: Dir,
@@ -79,19 +79,20 @@ pub enum Budget {
     },
 }
 
-/// How to repair it.
+/// The repair method.
 #[derive(Debug, clap::Args)]
-// Named apart from the command, whose arguments are a group of their own.
+// The group needs its own name, because the command's arguments already form a group.
 #[group(id = "how", required = true, multiple = false)]
 pub struct Recover {
     /// Restore the missing entries from the newest export.
     #[arg(long, value_name = "BOOK.jsonl")]
     export: Option<PathBuf>,
-    /// The missing entries are lost for good: count every budget as spent.
+    /// Treat every budget as spent, because the missing entries are permanently lost.
     #[arg(long)]
     write_off: bool,
-    /// The book is the newest, and this is its head: say so if the head file is lost (compare with a head that was kept
-    /// elsewhere), or if the node stays away because of another book and nothing was spent that is missing here.
+    /// Confirm that the ledger is up to date and has this head. Use this if the head file is lost (compare with a head
+    /// stored elsewhere), or if the node refuses to connect because of another ledger although no spending is missing
+    /// here.
     #[arg(long, value_name = "LENGTH:HASH")]
     accept_head: Option<String>,
 }

@@ -1,6 +1,6 @@
-//! `agency-node budget plan`: what could still run on a dataset, from the node's own book.
+//! The `agency-node budget plan` command, which forecasts what still fits a dataset's budget.
 //!
-//! Reads the book and changes nothing. A job's plan is derived as at an offer, which takes no keys.
+//! The command only reads the budget ledger. A job's plan is derived as for an offer, which needs no keys.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use tributary_job::{JobSpec, Operation, Plan};
 use crate::book::{Book, DatasetBook, DeltaCost, JobCost, PlannedReleases, ProtectedUnit, largest};
 use crate::commands::Dir;
 
-/// Declared records of an agency where nothing is given; the cost does not depend on it.
+/// The assumed record count of each agency. The cost does not depend on it.
 const ASSUMED_RECORDS: u64 = 10_000;
 
 /// Arguments of `budget plan`.
@@ -42,15 +42,15 @@ pub struct PlanArgs {
     /// Poisson sampling rate.
     #[arg(long, value_name = "Q", required_unless_present = "job")]
     sampling_rate: Option<f64>,
-    /// Rounds, retries included.
+    /// Number of rounds, including retries.
     #[arg(long, value_name = "T", required_unless_present = "job")]
     rounds: Option<u32>,
-    /// As JSON.
+    /// Print JSON.
     #[arg(long)]
     json: bool,
 }
 
-/// What a job would do to one dataset's account.
+/// The effect of a job on one dataset's account.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 struct Forecast {
     dataset: String,
@@ -66,24 +66,24 @@ struct Forecast {
     /// Share of the whole limit that the job takes.
     share: f64,
     fits: bool,
-    /// Most attempts of this kind that fit now, of training or of a question, what else the job releases included.
+    /// Maximum number of training or query attempts that fit now, alongside the job's other releases.
     largest_rounds: u32,
     /// How many such jobs fit one after the other.
     jobs: u32,
-    /// Share that is used of the delta that is kept for masking, sampler and cryptography.
+    /// Used fraction of the delta that is reserved for masking, sampling and cryptography.
     delta_share: f64,
-    /// Whether exact sums have left before: then no number bounds this dataset.
+    /// Whether exact sums were released, so that the dataset's privacy loss is unbounded.
     unprotected: bool,
-    /// Whose presence the account hides.
+    /// The account's privacy unit.
     unit: ProtectedUnit,
-    /// The same for the job; absent where only noise is given.
+    /// The job's privacy unit. Absent if only noise parameters are given.
     job_unit: Option<ProtectedUnit>,
 }
 
-/// What would be released.
+/// The hypothetical job to forecast.
 struct Request {
     cost: JobCost,
-    /// Whose presence it hides; `None` where only noise is given, which may protect anybody.
+    /// The privacy unit. `None` if only noise parameters are given, which suit any unit.
     unit: Option<ProtectedUnit>,
 }
 
@@ -98,7 +98,7 @@ impl PlanArgs {
             accounts.map(|(name, account)| request.forecast(name, account)).collect();
         if forecasts.is_empty() {
             match &self.dataset {
-                Some(name) => bail!("no dataset {name}; `agency-node dataset list` names them"),
+                Some(name) => bail!("no dataset {name}; `agency-node dataset list` lists them"),
                 None => bail!("no dataset is registered; see `agency-node dataset add --help`"),
             }
         }
@@ -132,7 +132,7 @@ impl Request {
         let plan = Plan::expected(&spec, &vec![ASSUMED_RECORDS; spec.agencies.len()], false)?;
         let unit = ProtectedUnit::of(&spec, plan.main().version);
         let Some(privacy) = &plan.privacy else {
-            bail!("its mode is \"none\": exact sums would leave, and no budget bounds them");
+            bail!("its mode is \"none\": exact sums would be released, and no budget bounds them");
         };
         let cost = JobCost::of(privacy, unit.unwrap_or_default(), 0)?;
         Ok(Self { cost, unit })
@@ -163,7 +163,7 @@ impl Request {
         Forecast {
             dataset: dataset.to_owned(),
             committed: status.committed,
-            // A cost that cannot be is more than any limit.
+            // An invalid cost exceeds every limit.
             would_be: account.epsilon_with(&cost).unwrap_or(f64::MAX),
             limit: limit.epsilon,
             delta: limit.delta,
@@ -180,7 +180,7 @@ impl Request {
     }
 }
 
-/// The most attempts of its main round, or rounds, with which a job fits.
+/// Returns the maximum number of main attempts with which a job fits.
 fn most_rounds(cost: &JobCost, fits: impl Fn(&JobCost) -> bool) -> u32 {
     let Some(main) = cost.main() else { return 0 };
     let with = |attempts: u32| {
@@ -210,8 +210,8 @@ impl fmt::Display for Forecast {
         if self.delta_share > 0.1 {
             write!(
                 f,
-                "\n  {:.0} % of the delta that is kept for masking, sampler and cryptography is used up; a lower \
-                 limit makes room (`budget tighten`).",
+                "\n  {:.0} % of the delta that is reserved for masking, sampling and cryptography is used up; a \
+                 lower limit makes room (`budget tighten`).",
                 self.delta_share * 100.0
             )?;
         }
@@ -224,14 +224,14 @@ impl fmt::Display for Forecast {
         } else if !self.fits {
             write!(
                 f,
-                "\n  It would fit a limit of about epsilon {:.2}; a limit is for good.",
+                "\n  It would fit a limit of about epsilon {:.2}; a limit cannot be raised.",
                 self.would_be
             )?;
         }
         if self.unprotected {
             write!(
                 f,
-                "\n  Exact sums have left before (mode none): no number bounds this dataset."
+                "\n  Exact sums were released before (mode none): no epsilon bounds this dataset."
             )?;
         }
         Ok(())
@@ -299,7 +299,7 @@ mod tests {
         }
     }
 
-    /// A question takes of a budget what whoever asks it was told, once an attempt.
+    /// Each attempt of a query uses the share of the budget that the researcher was shown.
     #[test]
     fn a_question_is_forecast_like_any_job() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! `agency-node dataset add`: one table has one name and one budget, whose terms are for good.
+//! The `agency-node dataset add` command, which registers a table under one name with a permanent privacy budget.
 
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ use crate::state::aside;
 use crate::state::audit::{self, Event};
 use crate::state::storage::{DatasetRow, Source};
 
-/// The budget of a dataset for which none is given.
+/// The default epsilon limit of a dataset.
 pub(crate) const DEFAULT_EPSILON: f64 = 4.0;
 /// The delta of that budget.
 pub(crate) const DEFAULT_DELTA: f64 = 1e-6;
@@ -35,13 +35,13 @@ pub struct AddArgs {
     /// The file. It is read in place and never copied.
     #[arg(long)]
     path: PathBuf,
-    /// What the file is, if neither its name (.csv, .jsonl, .parquet, .xlsx) nor the mapping says.
+    /// The file format, if neither the extension (.csv, .jsonl, .parquet, .xlsx) nor the mapping gives it.
     #[arg(long, value_parser = Kind::NAMES)]
     format: Option<String>,
     #[command(flatten)]
     part: PartArgs,
-    /// How its columns become those that jobs use: a TOML file, which is checked and stored.
-    /// `dataset map` replaces it later.
+    /// A TOML file that maps the table's columns to those that jobs use. It is validated and stored; `dataset map`
+    /// replaces it later.
     #[arg(long, value_name = "MAPPING.toml")]
     pub(crate) mapping: Option<PathBuf>,
     /// The number of records to publish, a constant that scales averages.
@@ -49,18 +49,18 @@ pub struct AddArgs {
     /// public outside any privacy budget: if even its size matters, give a number that is known anyway.
     #[arg(long)]
     pub(crate) declared_records: Option<u64>,
-    /// Most epsilon that all jobs together may ever spend on this dataset.
+    /// Maximum total epsilon that all jobs may ever spend on this dataset.
     #[arg(long, default_value_t = DEFAULT_EPSILON)]
     epsilon_limit: f64,
-    /// Delta that this limit is stated for, at least 1e-9.
+    /// The delta of the epsilon limit, at least 1e-9.
     #[arg(long, default_value_t = DEFAULT_DELTA)]
     delta: f64,
-    /// The unit of privacy, which the budget protects: one record, all records of a person, or all that this
-    /// agency holds. Jobs that protect less are refused.
+    /// The privacy unit that the budget protects: one record, all records of a person, or all of this agency's data.
+    /// Jobs with a different unit are refused.
     #[arg(long, value_enum, default_value_t)]
     unit: ProtectedUnit,
-    /// Pay from the budget of this registered dataset instead: for copies, parts and extracts
-    /// of it, and wherever the same people may be in both.
+    /// Share the budget of this registered dataset. Use it for copies, parts and extracts, and whenever both may
+    /// contain the same people.
     #[arg(
             long,
             value_name = "NAME",
@@ -70,7 +70,7 @@ pub struct AddArgs {
 }
 
 impl AddArgs {
-    /// A table with a budget of its own that protects records.
+    /// Creates the options for a table with its own record-level budget.
     pub(crate) fn new(
         dir: &DataDir,
         name: &str,
@@ -113,7 +113,7 @@ impl AddArgs {
         let counted = written::complete(unit, &path, &mut source).with_context(refused)?;
         let mut records = source.records(&path).map_err(anyhow::Error::msg)?;
         if !dir.storage().await?.datasets().await?.is_empty() {
-            // They are compared with it.
+            // The table is read again to compare it with the existing datasets.
             records = records.snapshot().with_context(refused)?;
         }
         let rows = records.check_after(counted, self.declared_records.unwrap_or(0));
@@ -133,7 +133,7 @@ impl AddArgs {
         }
         if self.declared_records.is_none() {
             println!(
-                "{name}: {declared} is published as its number of records, a round one with room for growth; \
+                "{name}: {declared} is published as its number of records, rounded with room for growth; \
                  --declared-records sets another one"
             );
         }
@@ -141,16 +141,16 @@ impl AddArgs {
     }
 }
 
-/// From which account a new dataset pays.
+/// The account to which a new dataset is charged.
 #[derive(Debug, Clone)]
 pub(super) enum BudgetSource {
-    /// One of its own.
+    /// A new account.
     Own(BudgetLimit),
-    /// That of another dataset.
+    /// The account of another dataset.
     SharedWith(String),
 }
 
-/// Registers a table, with an account of its own or a share in another. `false` if it was registered so before.
+/// Registers a table with a new or shared account. Returns `false` if it is already registered on the same terms.
 pub(super) async fn add(
     dir: &DataDir,
     name: &str,
@@ -168,7 +168,7 @@ pub(super) async fn add(
     let _book = aside::take_book(dir.path(), "dataset add").await?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
         bail!(
-            "{name} is withdrawn since {}, and no job uses it again: choose another name",
+            "{name} has been withdrawn since {}, and no job can use it again: choose another name",
             row.since()
         );
     }
@@ -185,11 +185,11 @@ pub(super) async fn add(
         let same = (&old.path, old.declared_records) == (&row.path, row.declared_records);
         if !same || !holds(&book, name, terms) {
             bail!(
-                "a dataset {name} is registered already, with another file, count or budget; its terms cannot \
-                 be changed. If the count was a mistake, `dataset declare` corrects it"
+                "a dataset {name} is already registered, with another file, count or budget; its terms cannot be \
+                 changed. If the count was a mistake, `dataset declare` corrects it"
             );
         }
-        // What was found in the file may be new to an older registration.
+        // Ignore the detected format, which an older registration may lack.
         if written::by_owner(&old.source) != written::by_owner(source) {
             bail!(
                 "{name} was registered before, with the same terms but another format or mapping: \
@@ -215,7 +215,7 @@ pub(super) async fn add(
         }
     }
     let (at, identity) = (timestamp(), dir.identity()?);
-    // A book that was brought forward from an export knows datasets that the database does not.
+    // A ledger recovered from an export may have datasets that the database lacks.
     let entry = match terms {
         _ if holds(&book, name, terms) => None,
         BudgetSource::Own(limit) => Some(book.register(name, *limit, &at, &identity)?),
@@ -236,7 +236,7 @@ pub(super) async fn add(
     let status = book.status(name).context("the dataset has no budget")?;
     let whose = match account == name {
         true => "budget".to_owned(),
-        false => format!("pays from the budget of {account}:"),
+        false => format!("shares the budget of {account}:"),
     };
     println!(
         "{name}: {} records declared to others; {whose} epsilon {} at delta {:e} per {}, over all jobs",
@@ -245,10 +245,10 @@ pub(super) async fn add(
     Ok(true)
 }
 
-/// Whether the book has a dataset on these terms.
+/// Returns whether the ledger has the dataset on these terms.
 fn holds(book: &Book, name: &str, terms: &BudgetSource) -> bool {
     match terms {
-        // A limit that was lowered keeps the order that it had.
+        // Ignore the Renyi order, which stays the same when a limit is lowered.
         BudgetSource::Own(limit) => {
             let promise = |l: &BudgetLimit| (l.epsilon, l.delta, l.unit);
             book.datasets().get(name).is_some_and(|d| promise(&d.limit) == promise(limit))
@@ -259,7 +259,7 @@ fn holds(book: &Book, name: &str, terms: &BudgetSource) -> bool {
     }
 }
 
-/// Whether a dataset on these terms would pay from the account of another one.
+/// Returns whether a dataset on these terms would share the account of `other`.
 fn shares(book: &Book, terms: &BudgetSource, other: &str) -> bool {
     match terms {
         BudgetSource::Own(_) => false,
@@ -270,7 +270,7 @@ fn shares(book: &Book, terms: &BudgetSource, other: &str) -> bool {
     }
 }
 
-/// Tables with rows in common and budgets apart: perhaps the same people, perhaps chance.
+/// Warns about tables that have rows in common but separate budgets, since they may contain the same people.
 async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     let book = Book::replay(&storage.book().await?)?;
@@ -283,9 +283,9 @@ async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyho
         let Ok(share) = duplicates::common_rows(records, &others) else { continue };
         if share >= duplicates::NOTABLE {
             eprintln_hint!(
-                "warning: {:.0} % of the rows of the smaller table are in {} too. If these are the \
-                 same people, they now have two budgets, and nothing bounds the sum: `agency-node dataset \
-                 share-budget {name} --with {}` makes them one",
+                "warning: {:.0} % of the rows of the smaller table are in {} too. If these are the same people, they \
+                 now have two budgets, and nothing bounds the sum: `agency-node dataset share-budget {name} --with \
+                 {}` merges them",
                 share * 100.0,
                 other.name,
                 other.name
@@ -295,14 +295,15 @@ async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyho
     Ok(())
 }
 
-/// What to say of a declared count that does not fit the table's. It is allowed, and more is usual: tables grow.
+/// Returns a warning if the declared count is far from the table's. A difference is allowed, and declaring more is
+/// normal because tables grow.
 pub(super) fn remark_on(dataset: &str, declared: u64, rows: u64) -> Option<String> {
     if declared <= rows.saturating_mul(10) {
         return declared::beyond(dataset, declared, rows);
     }
     Some(format!(
-        "--declared-records {declared}, and the table has {rows} rows. Jobs go by the numbers that are declared: with \
-         one far too large, training makes smaller steps, and everybody's answers and evaluations get coarser. After a \
+        "--declared-records {declared}, and the table has {rows} rows. Jobs use the declared numbers: with one far \
+         too large, training makes smaller steps, and everybody's answers and evaluations get coarser. After a \
          mistake, `agency-node dataset declare` corrects the number"
     ))
 }
@@ -326,7 +327,7 @@ pub(crate) fn terms(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLimit> {
     })
 }
 
-/// What is declared for a table where nobody names a number: what was declared for it before, or a round number.
+/// Returns the default declared count: the dataset's existing one, or else a round number.
 async fn declared(dir: &DataDir, name: &str, rows: u64) -> anyhow::Result<u64> {
     let known = dir.storage().await?.datasets().await?;
     let known = known.iter().find(|row| row.name == name).map(|row| row.declared_records);
@@ -377,7 +378,7 @@ mod tests {
         let storage = dir.storage().await.unwrap();
         assert_eq!(storage.datasets().await.unwrap().len(), 1);
         assert_eq!(storage.book().await.unwrap().len(), 1);
-        // Whoever registers it again without a number changes nothing.
+        // Registering the dataset again without a count keeps the declared one.
         assert_eq!(declared(&dir, "a", 1).await.unwrap(), 10);
         assert_eq!(declared(&dir, "new", 1).await.unwrap(), 100);
     }
@@ -399,7 +400,7 @@ mod tests {
         for _ in 0..2 {
             add(&dir, "b", &copy, &Source::default(), 10, &of("a")).await.unwrap();
         }
-        // A name that shares leads to the same account.
+        // Sharing with a dataset that itself shares an account resolves to that account.
         add(&dir, "c", &copy, &Source::default(), 10, &of("b")).await.unwrap();
         let storage = dir.storage().await.unwrap();
         let book = Book::replay(&storage.book().await.unwrap()).unwrap();

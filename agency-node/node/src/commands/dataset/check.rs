@@ -1,4 +1,4 @@
-//! `agency-node dataset check` and `dataset map`: what a table says to a job, before one runs.
+//! The `agency-node dataset check` and `dataset map` commands, which show and change how a job would read a table.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -19,13 +19,13 @@ use crate::datasets::{duplicates, format_changes, version};
 use crate::state::audit::{self, Event};
 use crate::state::storage::{Change, DatasetRow, Source};
 
-/// What is to be checked.
+/// The options of a dataset check.
 pub(super) struct Check<'a> {
     pub(super) name: &'a str,
     pub(super) job: &'a Path,
-    /// Another mapping than the stored one.
+    /// A mapping to use instead of the stored one.
     pub(super) mapping: Option<&'a Path>,
-    /// What the dataset's budget protects.
+    /// The privacy unit of the dataset's budget.
     pub(super) unit: ProtectedUnit,
     /// Whether cells that are in no list are shown.
     pub(super) codes: bool,
@@ -33,7 +33,7 @@ pub(super) struct Check<'a> {
     pub(super) assets: Assets,
 }
 
-/// Reads the table as the job describes it and prints what it says.
+/// Reads the table as the job specifies and prints a report.
 pub(super) fn check(datasets: &[DatasetRow], check: &Check<'_>) -> anyhow::Result<()> {
     let name = check.name;
     let mut row = registered(datasets, name)?.clone();
@@ -46,7 +46,7 @@ pub(super) fn check(datasets: &[DatasetRow], check: &Check<'_>) -> anyhow::Resul
     let wrong = || format!("{}, read as job {} describes it", row.path, spec.name);
     if let Some(file) = check.mapping {
         row.source.mapping = inherit(Some(read_mapping(file)?), row.source.mapping.as_deref())?;
-        // As `dataset map` would keep it.
+        // Complete the mapping as `dataset map` would.
         super::written::complete(check.unit, Path::new(&row.path), &mut row.source)
             .with_context(wrong)?;
     }
@@ -57,7 +57,7 @@ pub(super) fn check(datasets: &[DatasetRow], check: &Check<'_>) -> anyhow::Resul
     if let Some(query) = &spec.query {
         let report = records.report_question(query).with_context(wrong)?;
         report.remarks().iter().for_each(|remark| println!("warning: {remark}"));
-        println!("{name} has what question {} reads", spec.name);
+        println!("{name} has the columns that query {} reads", spec.name);
         return Ok(());
     }
     if let Some(warning) = spec.data.bounds_from.warning_with_remedy() {
@@ -90,7 +90,7 @@ pub(super) fn check(datasets: &[DatasetRow], check: &Check<'_>) -> anyhow::Resul
     Ok(())
 }
 
-/// Stores another mapping for a registered dataset, if it fits the file, together with its entry of the audit record.
+/// Stores a new mapping for a registered dataset if it fits the file, together with its audit event.
 pub(super) async fn map(dir: &DataDir, name: &str, file: Option<&Path>) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     let before = registered(&storage.datasets().await?, name)?.clone();
@@ -135,14 +135,14 @@ async fn store(dir: &DataDir, before: &DatasetRow, mapping: Option<String>) -> a
         let content = content.with_context(|| row.path.clone()).with_context(stays)?;
         let _book = crate::state::aside::take_book(dir.path(), "dataset map").await?;
         if *registered(&storage.datasets().await?, name)? != *before {
-            anyhow::bail!("somebody else has just changed {name}; nothing was changed");
+            anyhow::bail!("another process has just changed {name}; nothing was changed");
         }
         let (salt, at) = (storage.salt().await?, context::now(&storage).await?.0);
         let read_by = |source| version::of_content(&content, &version::salted(source, &salt));
         let (unmapped, is) = (read_by(&before.source), read_by(&row.source));
         let lines = storage.audit_lines_with(&[audit::ABOUT_DATASETS]).await?;
         let known = audit::dataset_versions(&lines)?.remove(name);
-        // Else a file that was swapped would pass for a new mapping.
+        // Otherwise a replaced file would be recorded as only a new mapping.
         if let Some(was) = known.clone().filter(|known| *known != unmapped) {
             let (dataset, is) = (name.to_owned(), unmapped.clone());
             let event = Event::DatasetChanged { dataset, was, is };
@@ -165,14 +165,14 @@ async fn store(dir: &DataDir, before: &DatasetRow, mapping: Option<String>) -> a
     Ok(())
 }
 
-/// What to say of a mapping that is gone because no other was given; `None` if its owner had written none.
+/// Returns a warning that a mapping was removed, or `None` if the owner had written none.
 fn remark_on_loss(name: &str, before: &Source) -> Option<String> {
     let (_, mapping) = super::written::by_owner(before);
     (!mapping.trim().is_empty()).then(|| {
         format!(
-            "without --mapping the table is read as it is, and the mapping that {name} had is gone. To have it back, \
-             save the lines below in a file and store that: `agency-node dataset map {name} --mapping \
-             FILE`\n{mapping}"
+            "without --mapping the table is read as it is, and the mapping that {name} had is gone. To restore it, \
+             save the lines below in a file and store that: `agency-node dataset map {name} --mapping FILE`\n\
+             {mapping}"
         )
     })
 }
@@ -182,8 +182,7 @@ pub(super) fn read_mapping(file: &Path) -> anyhow::Result<String> {
     std::fs::read_to_string(file).with_context(|| format!("reading the mapping {}", file.display()))
 }
 
-/// What reading took: seconds, and the most memory that this process had at a time, where the system
-/// says.
+/// Describes the reading time and, if the system reports it, this process's peak memory.
 fn cost(seconds: f64) -> String {
     let status = std::fs::read_to_string(PathBuf::from("/proc/self/status")).unwrap_or_default();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -261,8 +260,8 @@ mod tests {
         check(&rows, &with(Some(&file))).unwrap();
         std::fs::write(path("m.toml"), mapping.replace("wert", "wirt")).unwrap();
         let error = format!("{:#}", check(&rows, &with(Some(&file))).unwrap_err());
-        assert!(error.contains("columns.x") && error.contains("\"wert\" meant?"), "{error}");
-        // How the file writes numbers is not in the mapping, and found as when that is stored.
+        assert!(error.contains("columns.x") && error.contains("did you mean \"wert\"?"), "{error}");
+        // The mapping does not declare the number format, so it is detected as it would be when storing the mapping.
         std::fs::write(path("m.toml"), mapping).unwrap();
         std::fs::write(path("t.csv"), "wert;krank\n2,5;ja\n1,0;nein\n").unwrap();
         check(&rows, &with(Some(&file))).unwrap();

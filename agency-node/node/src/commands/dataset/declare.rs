@@ -1,8 +1,8 @@
-//! `agency-node dataset declare`: another declared number of records, after a mistake.
+//! The `agency-node dataset declare` command, which corrects the declared number of records.
 //!
-//! A job's manifest has the number that each agency had declared. All parties derive from these how sums are scaled
-//! and clamped, and a node takes part only while its own number is still the same. So it stays until the jobs that
-//! were made with it are over; what they have computed and spent goes by their manifests for good.
+//! A job's manifest contains each agency's declared number, from which all parties derive how sums are scaled and
+//! clamped. A node participates only while its own number is unchanged, so the number cannot change until the jobs that
+//! use it have ended. Their results and costs always follow their manifests.
 
 use anyhow::{Context as _, bail, ensure};
 use tributary_job::Manifest;
@@ -15,7 +15,7 @@ use crate::commands::support::context::registered;
 use crate::data_dir::DataDir;
 use crate::state::storage::{Change, Storage};
 
-/// Declares another number, also on the dataset's card.
+/// Changes the declared number, including on the dataset card.
 pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::Result<()> {
     ensure!(
         records > 0 && i64::try_from(records).is_ok(),
@@ -24,35 +24,35 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
     );
     let storage = dir.storage().await?;
     let known = registered(&storage.datasets().await?, name)?.clone();
-    // Jobs could train on it from now on, and would not read all of a larger table.
+    // The dataset becomes eligible for training jobs, which could not read all of a larger table.
     if records <= MAX_RECORDS_PER_NODE && known.declared_records > MAX_RECORDS_PER_NODE {
         let table = known.records().map_err(anyhow::Error::msg)?;
         table.check().with_context(|| format!("{name} keeps its declared records"))?;
     }
     let book = crate::state::aside::take_book(dir.path(), "dataset declare").await?;
     let mut row = registered(&storage.datasets().await?, name)?.clone();
-    ensure!(row == known, "somebody else has just changed {name}; nothing was changed");
+    ensure!(row == known, "another process has just changed {name}; nothing was changed");
     if let Some(withdrawn) = storage.withdrawn().await?.get(name) {
-        bail!("{name} is withdrawn since {}: no job uses it again", withdrawn.since());
+        bail!("{name} has been withdrawn since {}: no job can use it again", withdrawn.since());
     }
     let (before, now) = (row.declared_records, context::now(&storage).await?);
     if before != records {
         let jobs = unfinished(&storage, name).await?;
         ensure!(
             jobs.is_empty(),
-            "{name} keeps its {before} declared records, because these jobs were made with that number and would end \
-             with another: {}. Try again when they are over. To end them now, use `agency-node study deny` (or \
-             `revoke`) for those that wait and `agency-node job abandon` for those in progress; the central team has \
-             to submit them again",
+            "{name} keeps its {before} declared records, because these jobs were made with that number and would \
+             fail if it changed: {}. Try again when they have ended. To end them now, use `agency-node study deny` \
+             (or `revoke`) for those that wait and `agency-node job abandon` for those in progress; the central team \
+             has to submit them again",
             jobs.join(", ")
         );
-        let outcome = format!("{name} has {records} declared records, and not {before}");
+        let outcome = format!("{name} has {records} declared records instead of {before}");
         let event = context::done("dataset declare", outcome.as_str());
         let change = Change::Declare { dataset: name, records };
         storage.record(&now.0, &event, change).await?;
         println!("{outcome}");
     } else {
-        println!("{name} has {records} declared records already");
+        println!("{name} already has {records} declared records");
     }
     row.declared_records = records;
     if let Some(text) = storage.cards().await?.get(name) {
@@ -81,7 +81,7 @@ async fn unfinished(storage: &Storage, dataset: &str) -> anyhow::Result<Vec<Stri
         let spec = Manifest::from_canonical(manifest).ok()?.spec;
         (spec.dataset == dataset).then_some(spec.name)
     };
-    // A question has counted its sums already, or has ended with its daemon.
+    // A query has already computed its sums, or ended with its daemon.
     let mut names: Vec<String> = open
         .iter()
         .filter(|job| !job.is_question())
@@ -129,7 +129,7 @@ mod tests {
         declare(&dir, "d", 4).await.unwrap();
         assert_eq!(declared(&dir).await, 4);
         let lines = storage.audit_lines().await.unwrap();
-        let told = lines.iter().filter(|line| line.contains("4 declared records, and not 10"));
+        let told = lines.iter().filter(|line| line.contains("4 declared records instead of 10"));
         assert_eq!(told.count(), 1, "once");
 
         declare(&dir, "d", 10).await.unwrap();

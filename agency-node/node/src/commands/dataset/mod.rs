@@ -1,4 +1,4 @@
-//! `agency-node dataset`: what jobs may ask for, and what it may cost.
+//! The `agency-node dataset` commands, which manage the datasets that jobs may use and their budgets.
 
 pub(super) mod add;
 pub(crate) mod card;
@@ -23,11 +23,12 @@ use crate::commands::support::names::DatasetArgument;
 pub enum Dataset {
     /// Register a table under a name and open its privacy budget. The budget's terms can only become stricter later.
     ///
-    /// The file must be a table (CSV with a header, JSON lines or fixed-width text, each also in gzip or zip; Parquet; Excel) of at least one
-    /// and, after the mapping's row filter, at most 52,428,800 rows, unless it is for questions alone and more are declared. What its cells mean is a job's to
-    /// define; see `dataset check`. In a folder of texts or images, files that cannot be used are listed, and all others
-    /// count. If the cells do not clearly show a format, such as the decimal mark, the table is refused with the lines to
-    /// add to its mapping. Works beside the running daemon, whose jobs go on.
+    /// The file must be a table: CSV with a header, JSON lines or fixed-width text (each optionally in gzip or zip),
+    /// Parquet or Excel. It needs at least one row and, after the mapping's row filter, at most 52,428,800, unless it
+    /// is only for queries and more are declared. Each job defines how cells are interpreted; see `dataset check`. In a
+    /// folder of texts or images, unusable files are listed and all others are used. If a format such as the decimal
+    /// mark is ambiguous, the table is refused with the lines to add to its mapping. This works while the daemon runs,
+    /// and its jobs continue.
     Add(add::AddArgs),
     /// Convert a file of SAS, Stata or SPSS to Parquet or CSV, which `dataset add` registers.
     ///
@@ -36,17 +37,16 @@ pub enum Dataset {
     Convert(tributary_convert::Options),
     /// Check a registered table against a job file, cell by cell. Nothing is sent.
     ///
-    /// Prints a report for you alone: per column how many cells were read, missing, not a number,
-    /// out of the job's bounds or in none of its lists, and which rows would be skipped. Then says line
-    /// and column of the first thing that is wrong: a row that cannot be read, text that is not
-    /// UTF-8, a number that is not finite, a label that is neither value. The daemon does not stop
-    /// at any of these, because its answer to a job must not depend on a record: it leaves out the
-    /// row (or takes the number as missing) and says how often in its own log. So check here,
-    /// before a job runs, whether the table means what the job expects.
+    /// Prints a private report of how many cells in each column were read, missing, not numeric, out of bounds or not
+    /// in the job's lists, and which rows would be skipped. It then gives the line and column of the first error: an
+    /// unreadable row, text that is not UTF-8, a number that is not finite, or an invalid label. The daemon does not
+    /// stop at such errors, because its reply to a job must not depend on a record. It skips the row or treats the
+    /// number as missing, and logs the counts locally. Use this command before a job runs to confirm that the table is
+    /// what the job expects.
     Check {
         #[command(flatten)]
         dataset: Named,
-        /// The job file, TOML, as the central team gives it out.
+        /// The TOML job file from the central team.
         #[arg(long, value_name = "JOB.toml")]
         job: PathBuf,
         /// Try this mapping instead of the stored one, as `dataset map` would store it: together with the column
@@ -64,7 +64,7 @@ pub enum Dataset {
     Map {
         #[command(flatten)]
         dataset: Named,
-        /// The new mapping; without it the table is read as it is, and the mapping that it had is printed.
+        /// The new mapping. Without this option the table is read unmapped, and the previous mapping is printed.
         #[arg(long, value_name = "MAPPING.toml")]
         mapping: Option<PathBuf>,
         /// Keep the mapping that you wrote, and detect the file's format again: accepts a changed export.
@@ -73,8 +73,8 @@ pub enum Dataset {
     },
     /// Correct the declared number of records after a mistake. Works beside the running daemon.
     ///
-    /// Refused while a job that was made with the old number is in progress or waits; jobs that are over keep theirs.
-    /// Every number becomes public outside any privacy budget, so do not let it follow a table that grows.
+    /// Refused while a job that uses the old number is running or pending; finished jobs keep their number. Every
+    /// declared number is published outside any privacy budget, so do not update it to track a growing table.
     Declare {
         #[command(flatten)]
         dataset: Named,
@@ -82,7 +82,7 @@ pub enum Dataset {
         #[arg(long)]
         declared_records: u64,
     },
-    /// Retire a dataset: new jobs cannot use it. Jobs in progress go on with it, and its budget and history stay.
+    /// Retire a dataset: new jobs cannot use it. Jobs in progress continue with it, and its budget and history stay.
     ///
     /// Works beside the running daemon, which notices within seconds.
     Retire {
@@ -92,41 +92,43 @@ pub enum Dataset {
         #[arg(long)]
         undo: bool,
     },
-    /// Withdraw a dataset for good: no job uses it again, and others are told. Nothing takes this back.
+    /// Permanently withdraw a dataset: no job uses it again, and the aggregator is informed. This cannot be undone.
     ///
-    /// Jobs in progress on it end here before they charge again. Models that have seen it are marked as such, and keep
-    /// what they have learnt. Its budget, history and record stay. Works beside the running daemon, which notices within
-    /// seconds. `dataset retire` can be undone.
+    /// Its running jobs end at this node before their next charge. Models that were trained on it are marked, but keep
+    /// what they have learnt. Its budget, history and audit events are kept. Works beside the running daemon, which
+    /// notices within seconds. For a reversible alternative, use `dataset retire`.
     Withdraw {
         #[command(flatten)]
         dataset: Named,
-        /// Why; stays in this agency's own record.
+        /// The reason, which is stored only in this agency's audit log.
         #[arg(long, value_name = "TEXT")]
         reason: String,
-        /// Do it without a question.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
-    /// Let a dataset pay from the budget of another from now on, because the same people are in both. Works beside
+    /// Merge a dataset's budget into that of another dataset about the same people. Works beside
     /// the running daemon.
     ///
-    /// For datasets that were registered without `--shares-budget-with`. What both have spent is added up, the lower limit
-    /// and the smaller delta hold for the sum, and this cannot be undone. Refused while a job is in progress on
+    /// For datasets that were registered without `--shares-budget-with`. What both have spent is added up, the lower
+    /// limit and the smaller delta hold for the sum, and this cannot be undone. Refused while a job is in progress on
     /// either.
     ShareBudget {
         #[command(flatten)]
         dataset: Named,
-        /// The dataset from whose budget it is to pay.
+        /// The dataset whose budget is to be shared.
         #[arg(long, value_name = "NAME")]
         with: String,
-        /// Join them even if that leaves nothing to spend.
+        /// Merge the budgets even if that leaves nothing to spend.
         #[arg(long)]
         leave_nothing: bool,
     },
-    /// Publish a description of a dataset, so that others can find it: a card that you write and the node signs.
+    /// Publish a dataset card: a description that you write and the node signs, so that researchers can find the
+    /// dataset.
     ///
-    /// Everybody with a role at the aggregator may read it. None of it comes from the records. Without an option it
-    /// shows whether there is a card. Works beside the running daemon, which notices within seconds.
+    /// Every user with a role at the aggregator may read the card. Nothing in it is derived from the records. Without
+    /// an option, the command shows whether a card exists. Works beside the running daemon, which notices within
+    /// seconds.
     Card {
         #[command(flatten)]
         dataset: Named,

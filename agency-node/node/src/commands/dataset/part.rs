@@ -1,4 +1,4 @@
-//! The options that say where in a file its table is. They are stored under `[file]` of the dataset's mapping.
+//! The options that locate a table within its file. They are stored under `[file]` in the dataset's mapping.
 
 use tributary_data::mapping::Mapping;
 use tributary_data::source::{Layout, Part};

@@ -5,17 +5,17 @@ use anyhow::bail;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
 
-/// Retires a dataset, or takes that back.
+/// Retires a dataset, or reinstates it.
 pub(super) async fn retire(dir: &DataDir, name: &str, undo: bool) -> anyhow::Result<()> {
-    // A daemon may be writing the book just now: its newest head is the daemon's to check.
+    // Skip the head check, because a running daemon may be writing the ledger.
     let storage = dir.storage_as_it_is().await?;
     context::registered(&storage.datasets().await?, name)?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
-        bail!("{name} is withdrawn since {}: no job uses it again, for good", row.since());
+        bail!("{name} has been withdrawn since {}: no job can use it again, and this cannot be undone", row.since());
     }
     match (undo, storage.retired().await?.get(name)) {
         (false, Some(since)) => {
-            println!("{name} is retired since {since}");
+            println!("{name} has been retired since {since}");
             return Ok(());
         }
         (true, None) => {
@@ -31,7 +31,7 @@ pub(super) async fn retire(dir: &DataDir, name: &str, undo: bool) -> anyhow::Res
     let at = context::now(&storage).await?.0;
     context::note_done(&storage, "dataset retire", &outcome).await?;
     storage.retire(name, (!undo).then_some(&*at)).await?;
-    println!("{outcome}; a job in progress goes on, and budget and history stay");
+    println!("{outcome}; a job in progress continues, and budget and history stay");
     Ok(())
 }
 

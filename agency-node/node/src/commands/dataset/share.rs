@@ -1,4 +1,4 @@
-//! `agency-node dataset share-budget`: one budget for two datasets that hold the same people, and had two.
+//! The `agency-node dataset share-budget` command, which merges the budgets of two datasets about the same people.
 
 use anyhow::ensure;
 
@@ -8,8 +8,7 @@ use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::session::timestamp;
 
-/// Lets a dataset pay from the account of another, with all that both have spent. `spent`: also where nothing is left
-/// then.
+/// Merges two datasets' accounts and their spending. With `allow_exhausted`, it does so even if no budget remains.
 pub(super) async fn share(
     dir: &DataDir,
     (name, with): (&str, &str),
@@ -19,20 +18,20 @@ pub(super) async fn share(
     let mut accounts = Book::replay(&storage.book().await?)?;
     let account = accounts.account_of(name);
     if account.is_some() && account == accounts.account_of(with) {
-        println!("{name} and {with} pay from one budget already");
+        println!("{name} and {with} already share one budget");
         return Ok(());
     }
     let entry = accounts.join(name, with, &timestamp(), &dir.identity()?)?;
     let has_room = |status: BudgetStatus| status.share < 1.0 && status.delta_share < 1.0;
     ensure!(
         spent || accounts.status(name).is_some_and(has_room),
-        "{name} and {with} together have spent what one budget allows, or the lower limit and the smaller delta of both \
-         leave no room for what was spent on the other's terms: no job could use either any more. Nothing was changed; \
-         --leave-nothing joins them all the same"
+        "{name} and {with} together have spent what one budget allows, or the lower limit and the smaller delta of \
+         both leave no room for what was spent on the other's terms: no job could use either any more. Nothing was \
+         changed; --leave-nothing merges them anyway"
     );
     storage.append_all(&[entry]).await?;
     let outcome =
-        format!("{name} pays from the budget of {}", accounts.account_of(name).unwrap_or(with));
+        format!("{name} shares the budget of {}", accounts.account_of(name).unwrap_or(with));
     context::note_done(&storage, "dataset share-budget", &outcome).await?;
     book::print_accounts(&accounts);
     Ok(())
@@ -73,7 +72,7 @@ mod tests {
         }
         assert_eq!(stored(&dir).await.account_of("b"), Some("a"));
         let lines = dir.storage().await.unwrap().audit_lines().await.unwrap();
-        let told = lines.iter().filter(|line| line.contains("b pays from the budget of a"));
+        let told = lines.iter().filter(|line| line.contains("b shares the budget of a"));
         assert_eq!(told.count(), 1, "once");
     }
 

@@ -1,4 +1,5 @@
-//! `agency-node dataset withdraw`: no job uses a dataset again, and others are told so. Nothing of it is deleted.
+//! The `agency-node dataset withdraw` command, which permanently bars a dataset from jobs and informs the aggregator.
+//! Nothing is deleted.
 
 use std::io::{BufRead, IsTerminal as _, Write as _};
 
@@ -14,18 +15,18 @@ use crate::data_dir::DataDir;
 use crate::state::audit::{self, Event};
 use crate::state::storage::{Change, Storage, WithdrawnRow};
 
-/// Withdraws a dataset for good. `is_sure`: without a question.
+/// Permanently withdraws a dataset. `confirmed` skips the prompt.
 pub(super) async fn withdraw(
     dir: &DataDir,
     name: &str,
     reason: &str,
     is_sure: bool,
 ) -> anyhow::Result<()> {
-    // A daemon may be writing the book just now: its newest head is the daemon's to check.
+    // Skip the head check, because a running daemon may be writing the ledger.
     let storage = dir.storage_as_it_is().await?;
     context::registered(&storage.datasets().await?, name)?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
-        println!("{name} is withdrawn since {}", row.since());
+        println!("{name} has been withdrawn since {}", row.since());
         return Ok(());
     }
     let reason = context::checked_reason(reason, MAX_TEXT_CHARS)?;
@@ -33,7 +34,7 @@ pub(super) async fn withdraw(
         let input = std::io::stdin();
         ensure!(
             input.is_terminal(),
-            "nothing takes a withdrawal back, and nobody is here to confirm it: --yes does"
+            "a withdrawal cannot be undone, and there is no terminal to confirm it: use --yes"
         );
         confirm(name, &mut input.lock())?;
     }
@@ -50,9 +51,9 @@ pub(super) async fn withdraw(
     report(&storage, name).await
 }
 
-/// Asks whoever sits here.
+/// Asks the operator to confirm by typing the dataset's name.
 fn confirm(name: &str, input: &mut impl BufRead) -> anyhow::Result<()> {
-    print!("No job will use {name} again, and nothing takes that back. Type its name to go on: ");
+    print!("No job will use {name} again, and this cannot be undone. Type its name to continue: ");
     std::io::stdout().flush()?;
     let mut typed = String::new();
     input.read_line(&mut typed)?;
@@ -60,17 +61,17 @@ fn confirm(name: &str, input: &mut impl BufRead) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Says what follows from it, and what does not.
+/// Prints the consequences of a withdrawal and their limits.
 async fn report(storage: &Storage, name: &str) -> anyhow::Result<()> {
-    println!("{name} is withdrawn: no job uses it again; its budget, history and record stay");
+    println!("{name} is withdrawn: no job uses it again; its budget, history and audit events are kept");
     let jobs = storage.open_jobs().await?;
     let running = jobs.iter().filter(|job| job.dataset().as_deref() == Some(name)).count();
     if running > 0 {
         println!("jobs in progress that end here before they charge again: {running}");
     }
     println!(
-        "The aggregator hears of it from the daemon and marks the models that have seen these data. That takes nothing \
-         out of them: only training again without the data does"
+        "The daemon informs the aggregator, which marks the models that were trained on these data. That removes \
+         nothing from them: only retraining without the data does"
     );
     let (book, withdrawn) = (Book::replay(&storage.book().await?)?, storage.withdrawn().await?);
     let mut others = storage.datasets().await?;
@@ -80,7 +81,7 @@ async fn report(storage: &Storage, name: &str) -> anyhow::Result<()> {
     if !others.is_empty() {
         let names: Vec<_> = others.iter().map(|row| row.name.as_str()).collect();
         println!(
-            "Jobs may still use these, which pay from the same budget and may hold the same people: {}",
+            "Jobs may still use these datasets, which share the same budget and may hold the same people: {}",
             names.join(", ")
         );
     }

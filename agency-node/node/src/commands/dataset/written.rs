@@ -1,5 +1,5 @@
-//! What a file looks like and how its columns are written: looked at once, when a dataset is registered or mapped, and
-//! kept with its mapping.
+//! Detects a file's format and its columns' formats when a dataset is registered or mapped, and stores them with the
+//! mapping.
 
 use std::path::Path;
 
@@ -14,11 +14,10 @@ use crate::data_dir::DataDir;
 use crate::datasets::records::{Kind, Records};
 use crate::state::storage::Source;
 
-/// Stands before what was found in a file.
-/// It is stored and read back: never reword it.
+/// The marker that precedes the detected settings in a mapping. It is stored and read back: never reword it.
 const FOUND: &str = "\n# Found in the file when it was registered.\n";
 
-/// What the owner has written of a mapping.
+/// Returns the format and the part of the mapping that the owner wrote.
 pub(super) fn by_owner(source: &Source) -> (&str, &str) {
     let mapping = source.mapping.as_deref().unwrap_or_default();
     (&source.kind, mapping.split_once(FOUND).map_or(mapping, |(own, _)| own))
@@ -30,12 +29,12 @@ pub(super) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Resu
     Ok(book.account(dataset).map_or(ProtectedUnit::Record, |account| account.limit.unit))
 }
 
-/// Most files of a folder that are named.
+/// Maximum number of a folder's unusable files that are listed.
 const NAMED: usize = 20;
 
-/// Adds what the file says about itself to the mapping, and tells people. Returns how many rows were read, if that is
-/// known. Fails, with the lines to add to the mapping, if the file does not show its format clearly enough for a budget that
-/// protects this unit.
+/// Adds the detected format to the mapping and reports it. Returns how many rows were read, if that is known. Fails,
+/// with the lines to add to the mapping, if the file does not show its format clearly enough for a budget that protects
+/// this unit.
 pub(super) fn complete(
     unit: ProtectedUnit,
     path: &Path,
@@ -44,7 +43,7 @@ pub(super) fn complete(
     let kind = Kind::parse(&source.kind).map_err(anyhow::Error::msg)?;
     let records = source.records(path).map_err(anyhow::Error::msg)?;
     let mapping = source.mapping.clone().unwrap_or_default();
-    // What somebody has said counts.
+    // Explicit settings take precedence.
     let said = Mapping::parse(&mapping)?;
     let Registration { stored: found, findings } = match unit {
         ProtectedUnit::Person => records.register_for_persons()?,
@@ -73,8 +72,8 @@ pub(super) fn complete(
     findings.outliers.iter().for_each(|(column, remark)| println!("{column}: {remark}"));
     for column in findings.instants.iter().filter(|column| said.lacks_clock(column)) {
         println!(
-            "{column}: hours and days of its moments are told by UTC. If another clock is meant, name it: timezone = \
-             \"America/New_York\" under [file] of the mapping (\"UTC\" says that UTC is)"
+            "{column}: hours and days of its timestamps are taken in UTC. If another time zone is meant, name it: \
+             timezone = \"America/New_York\" under [file] of the mapping (\"UTC\" confirms UTC)"
         );
     }
     for column in &findings.long_numbers {
@@ -96,8 +95,9 @@ pub(super) fn complete(
     // Only a CSV file has a separator.
     if let Some(name) = separator.and_then(|_| unseparated(path, kind, &whole)) {
         println!(
-            "the table has one column alone, {name:?}. If something else than a comma, semicolon, tab or bar separates \
-             its cells, name it: delimiter = \" \" under [file] of the mapping. Fixed-width text needs --layout"
+            "the table has only one column, {name:?}. If something other than a comma, semicolon, tab or bar \
+             separates its cells, name it: delimiter = \" \" under [file] of the mapping. Fixed-width text needs \
+             --layout"
         );
     }
     report(&findings.files);
@@ -113,7 +113,7 @@ pub(super) fn complete(
     }
     if !findings.written.is_empty() {
         println!(
-            "some columns are written otherwise than usual; with this mapping they are read so:\n{}",
+            "some columns have unusual formats; the mapping reads them with these settings:\n{}",
             findings.written_toml()
         );
     }
@@ -121,20 +121,20 @@ pub(super) fn complete(
     Ok(findings.rows)
 }
 
-/// What to say of a query that converts cells itself.
+/// Returns a warning if a database query casts cells itself.
 fn converts(query: &str) -> Option<&'static str> {
     let query = query.to_lowercase();
     (query.contains("::") || query.contains("cast(") || query.contains("cast (")).then_some(
-        "the query converts cells: where one cannot be converted, the query fails, the whole table cannot be read, and others \
-         hear that. Numbers and days may stay texts: the node reads each by itself",
+        "the query converts cells: where one cannot be converted, the query fails, the whole table cannot be read, \
+         and other parties learn that. Numbers and dates can remain text: the node parses each cell separately",
     )
 }
 
-/// What to say of rows whose text nobody can read.
+/// Returns a warning about rows whose text is not UTF-8.
 fn foreign(findings: &Findings) -> Option<String> {
     let (rows, line) = findings.foreign?;
     let remedy = match findings.of_dos {
-        true => "Its letters look like those of MS-DOS, which are not read: save the file as UTF-8",
+        true => "It appears to use an MS-DOS encoding, which is not supported: save the file as UTF-8",
         false => {
             "Save the file as UTF-8, or name its encoding: encoding = \"windows-1252\" under [file] of a mapping"
         }
@@ -150,8 +150,8 @@ fn foreign(findings: &Findings) -> Option<String> {
     })
 }
 
-/// The name of a table's only column, if it looks like several. What was found in the file has to be in the mapping: a
-/// title is no column.
+/// Returns the name of a table's only column if it looks like several unseparated ones. The mapping must include the
+/// detected format, so that a title line is not mistaken for a column.
 fn unseparated(path: &Path, kind: Kind, mapping: &str) -> Option<String> {
     let records = Records::new(path.to_owned(), kind, Some(mapping)).ok()?;
     match records.open().ok()?.names()?.as_slice() {
@@ -165,7 +165,7 @@ fn report(files: &[(String, &'static str)]) {
     if files.is_empty() {
         return;
     }
-    println!("files that no job can use: {}. All others count:", files.len());
+    println!("files that no job can use: {}. All others are used:", files.len());
     files.iter().take(NAMED).for_each(|(name, problem)| println!("  {name:?} {problem}"));
     match files.len().saturating_sub(NAMED) {
         0 => {}
@@ -281,7 +281,7 @@ mod tests {
         let records = Records::new(path.clone(), Kind::File, Some(&text)).unwrap();
         assert_eq!(records.check().unwrap(), 3);
         assert_eq!(by_owner(&source), ("", ""));
-        // JSON lines say it just so.
+        // Formats are detected in the same way for JSON lines.
         let lines = dir.path().join("t.jsonl");
         let days = ["31/01/2024", "30/01/2024", "1/2/2024"];
         std::fs::write(&lines, days.map(|day| format!("{{\"born\": \"{day}\"}}\n")).concat())
@@ -290,7 +290,7 @@ mod tests {
         assert_eq!(complete(ProtectedUnit::Record, &lines, &mut of_lines).unwrap(), Some(3));
         let mapping = Mapping::parse(of_lines.mapping.as_deref().unwrap()).unwrap();
         assert_eq!(mapping.written()["born"].date.as_deref(), Some("D/M/YYYY"));
-        // Once found it is said, and does not change any more.
+        // A detected format is stored and does not change afterwards.
         let kept = source.clone();
         complete(ProtectedUnit::Record, &path, &mut source).unwrap();
         assert_eq!(source, kept);

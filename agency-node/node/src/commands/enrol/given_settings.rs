@@ -1,4 +1,5 @@
-//! `enrol --settings`: a `node.toml` that is kept elsewhere, as by Kubernetes, without what enrolment decides.
+//! `enrol --settings`: an externally managed `node.toml`, for example from Kubernetes, without the settings that
+//! enrolment determines.
 //!
 //! The agency's name and the pinned key never come from that file.
 
@@ -19,7 +20,7 @@ pub(crate) struct GivenSettings {
 impl GivenSettings {
     pub(crate) fn read(path: &Path) -> anyhow::Result<Self> {
         let text = tributary_files::read_text(path)?;
-        // What is no TOML is named by `whole`.
+        // `merge` reports invalid TOML.
         let table: toml::Table = text.parse().unwrap_or_default();
         if let Some(key) = ENROLLED.iter().find(|key| table.contains_key(**key)) {
             bail!("settings {}: `{key}` comes from the enrolment: leave it out", path.display());
@@ -27,7 +28,7 @@ impl GivenSettings {
         Ok(Self { path: path.to_owned(), text })
     }
 
-    /// What they will be after an enrolment, but for name and key.
+    /// Returns the configuration as it will be after enrolment, with a placeholder name and key.
     pub(crate) fn check(&self, aggregator: &str) -> anyhow::Result<Config> {
         let any_key = Identity::generate()?.verifying_key().to_string();
         Ok(self.whole([aggregator, "", &any_key])?.1)
@@ -45,11 +46,11 @@ impl GivenSettings {
         Ok(tributary_files::save(&dir.config_file(), text.as_bytes(), config.names_password())?)
     }
 
-    /// Puts them in the place of those of an enrolled directory.
+    /// Replaces the settings of an enrolled directory.
     pub(crate) fn replace(&self, dir: &DataDir, aggregator: &str) -> anyhow::Result<()> {
         let Config { agency, aggregator_key, .. } = dir.config()?;
         self.save(dir, aggregator, &agency, &aggregator_key)?;
-        println!("enrolled already as {agency}; the settings are those of {}", self.path.display());
+        println!("already enrolled as {agency}; the settings are those of {}", self.path.display());
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! `agency-node enrol`: keys are made here and never leave; a token brings the certificate.
+//! The `agency-node enrol` command, which generates keys locally and exchanges a one-time token for a certificate.
 
 pub(crate) mod given_settings;
 pub(super) mod pending;
@@ -28,7 +28,7 @@ pub struct Enrol {
     /// The directory to create.
     #[arg(long, env = "TRIBUTARY_NODE_DIR", value_name = "DIR")]
     data_dir: PathBuf,
-    /// The aggregator, https://HOST:PORT. Several addresses of it have commas between them.
+    /// The aggregator's address, https://HOST:PORT. Separate several addresses with commas.
     #[arg(long, value_name = "URL")]
     aggregator: String,
     /// File with the one-time token or the invitation from the central team; `-` reads standard input.
@@ -45,8 +45,8 @@ pub struct Enrol {
     /// HTTPS_PROXY and NO_PROXY decide.
     #[arg(long, value_name = "URL")]
     proxy: Option<String>,
-    /// The name under which this directory's budget was kept, if the agency has another one by now. Have the earlier one
-    /// revoked: else what is spent under both is in two books.
+    /// The agency's previous name, under which this directory's budget was kept. Have that name revoked; otherwise
+    /// spending is split across two budget ledgers.
     #[arg(long, value_name = "AGENCY")]
     formerly: Option<String>,
     /// Take node.toml from this file, which has all but `aggregator`, `agency` and `aggregator_key`. A directory that is
@@ -78,7 +78,7 @@ impl Enrol {
             if let Ok(dir) = DataDir::open(&self.data_dir) {
                 return given.replace(&dir, &self.aggregator);
             }
-            // Before the token is used up.
+            // Validate the settings before the token is consumed.
             let config = given.check(&self.aggregator)?;
             self.proxy = config.proxy;
             let within = |path| self.data_dir.join(path);
@@ -90,7 +90,7 @@ impl Enrol {
         self.enrol(&token, given).await?;
         let dir = DataDir::open(&path)?;
         let config = dir.config()?;
-        println!("compare with the central team, through another channel than this connection:");
+        println!("compare with the central team, through a channel other than this connection:");
         println!(
             "  this agency's signing key    {}",
             dir.identity()?.verifying_key().fingerprint()
@@ -115,7 +115,7 @@ impl Enrol {
         tributary_transport::install_provider();
         let dir = DataDir::create(&self.data_dir)?;
         check_owner(&dir, &token.member().to_string(), self.formerly.as_deref()).await?;
-        // A signing key from an attempt that failed is used again: nobody has accepted it yet.
+        // Reuse the signing key of a failed attempt, which no party has accepted yet.
         let identity = match dir.signing_key().exists() {
             true => dir.identity()?,
             false => {
@@ -159,7 +159,7 @@ impl Enrol {
         pending::remove(&dir)?;
         println!("enrolled as {}", config.agency);
         println_hint!(
-            "this directory has an empty budget book. If {} took part before, count what it has spent then, before a \
+            "this directory has an empty budget ledger. If {} took part before, add its earlier spending before a \
              job runs: `agency-node budget absorb BOOK.jsonl --key KEY`",
             config.agency
         );
@@ -186,14 +186,15 @@ async fn check_owner(dir: &DataDir, agency: &str, formerly: Option<&str>) -> any
     let Some(owner) = lines.iter().rev().find_map(enrolled) else { return Ok(()) };
     ensure!(
         owner == agency || entries.is_empty() || formerly == Some(&owner),
-        "this directory holds the budget book of {owner}, and the token is for {agency}: a copy that takes part under another \
-         name would spend the same budget again. Enrol {agency} in a directory of its own. If {owner} is called so from now on, \
-         and is revoked under its earlier name, say --formerly {owner}"
+        "this directory holds the budget ledger of {owner}, and the token is for {agency}: a copy that takes part \
+         under another name would spend the same budget again. Enrol {agency} in a directory of its own. If {owner} \
+         was renamed, and is revoked under its earlier name, use --formerly {owner}"
     );
     Ok(())
 }
 
-/// Shows the token to the aggregator (and the way there, as configured), with a request for a certificate or one of the agency's own.
+/// Presents the token to the aggregator, through the configured proxy, with a certificate request or the agency's own
+/// certificate.
 pub(super) async fn with_token(
     (aggregator, proxy): (&str, Option<&str>),
     token: &EnrolmentToken,
@@ -256,7 +257,7 @@ mod tests {
         storage.add_dataset(&row, Some(&entry)).await.unwrap();
         check("nih", None).await.unwrap();
         let error = check("va", None).await.unwrap_err().to_string();
-        assert!(error.contains("the budget book of nih"), "{error}");
+        assert!(error.contains("the budget ledger of nih"), "{error}");
         assert!(check("va", Some("doe")).await.is_err());
         check("va", Some("nih")).await.unwrap();
     }

@@ -1,51 +1,52 @@
-//! Kinds of records by the cells of some columns: texts as they are, and numbers in bands where there are many.
+//! Groups records into categories by their cells. Texts are used as they are, and numbers with many distinct values are
+//! grouped into bands.
 //!
-//! Knows cells and no model. What it keeps of a record does not grow with its texts.
+//! This module is independent of the model. Its memory per record does not grow with text length.
 
 use std::collections::HashMap;
 
 use tributary_data::source::{Number, Row};
 use tributary_job::spec::{GroupSpec, printable};
 
-/// Distinct texts of a column that are told apart.
+/// Maximum number of distinct texts per column.
 const MOST_TEXTS: usize = 1000;
 
-/// Distinct numbers from which on there are bands.
+/// Maximum number of distinct numbers before bands are used.
 const MOST_NUMBERS: usize = 12;
 
-/// Bands, of about equally many records.
+/// Number of bands, each with about the same number of records.
 const BANDS: usize = 6;
 
-/// Longest text that is shown of a cell, characters.
+/// Maximum displayed length of a cell, in characters.
 const SHOWN: usize = 60;
 
 /// A column while it is read.
 pub(super) struct Column {
     name: String,
     texts: HashMap<String, u32>,
-    /// Which text each record has; `MOST_TEXTS` for those that are not told apart.
+    /// Each record's text code, or `MAX_DISTINCT_TEXTS` for texts beyond the limit.
     codes: Vec<u32>,
-    /// Which number; not a number where there is none.
+    /// Each record's numeric value, or NaN if it has none.
     numbers: Vec<f64>,
     scratch: Vec<u8>,
 }
 
-/// The kinds of a column.
+/// The categories of a column.
 pub(super) struct Kinds {
     name: String,
     names: Vec<String>,
-    /// That of each record, by its place among the names.
+    /// Each record's category, as an index into `names`.
     of_record: Vec<u32>,
 }
 
 impl Column {
-    /// No record yet.
+    /// Creates an empty column.
     pub(super) fn new(name: &str) -> Self {
         let (texts, codes, numbers) = (HashMap::new(), Vec::new(), Vec::new());
         Self { name: shown(name.trim()), texts, codes, numbers, scratch: Vec::new() }
     }
 
-    /// The next record, whose cell stands there in a row.
+    /// Adds the cell at index `at` of the next record.
     pub(super) fn push(&mut self, row: &Row, at: usize) {
         self.numbers.push(match row.number(at) {
             Number::Finite(number) => number,
@@ -61,7 +62,7 @@ impl Column {
         self.codes.push(code);
     }
 
-    /// The kinds, once every record has been seen.
+    /// Returns the categories after all records have been added.
     pub(super) fn finish(self) -> Kinds {
         let Self { name, texts, codes, numbers, .. } = self;
         let finite = numbers.iter().filter(|number| number.is_finite()).count();
@@ -85,24 +86,24 @@ impl Column {
 }
 
 impl Kinds {
-    /// That of a record.
+    /// Returns a record's category.
     pub(super) fn of(&self, record: u32) -> u32 {
         self.of_record.get(record as usize).copied().unwrap_or_default()
     }
 
-    /// The column with what a kind is called.
+    /// Returns the column name followed by the category's name.
     pub(super) fn words(&self, kind: u32) -> String {
         let name = self.names.get(kind as usize).map_or("", String::as_str);
         format!("{} {name}", self.name)
     }
 }
 
-/// A text for a terminal: the beginning of it, and nothing but what shows itself.
+/// Truncates a text and removes unprintable characters, for a terminal.
 pub(super) fn shown(text: &str) -> String {
     printable(&text.chars().take(SHOWN).collect::<String>())
 }
 
-/// Numbers with two digits, between which about equally many of these lie; at least one.
+/// Returns at least one band edge: approximate quantiles, rounded to two significant digits.
 fn edges(numbers: &[f64]) -> Vec<f64> {
     let mut sorted: Vec<f64> =
         numbers.iter().copied().filter(|number| number.is_finite()).collect();

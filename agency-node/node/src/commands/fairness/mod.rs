@@ -1,7 +1,7 @@
-//! `agency-node fairness`: which of this agency's records make up its part in a gap between groups of people.
+//! The `agency-node fairness` command, which shows which of this agency's records contribute to a gap between groups.
 //!
-//! For its data steward alone: computed here from the registered table and the sums that everybody has. Nothing of it is
-//! stored or sent.
+//! The report is only for the data steward. It is computed locally from the registered table and the published sums,
+//! and is neither stored nor sent.
 
 mod kinds;
 mod report;
@@ -23,23 +23,25 @@ use crate::engine::AgencyModel;
 /// See which of this agency's records widen a gap between groups of people.
 #[derive(Debug, Subcommand)]
 pub enum Fairness {
-    /// Show which kinds of this agency's records make up its part in a gap. For your eyes alone: nothing is sent.
+    /// Show which kinds of this agency's records contribute to a gap between groups. The report is private: nothing is
+    /// sent.
     ///
-    /// A job that compares groups of people, and whose model did not pass, may say how the gap would change without each
-    /// agency's records. This takes the number of this agency apart, by any columns of the registered table, as it is now.
+    /// A job whose model failed the fairness gate may estimate how the gap would change without each agency's records.
+    /// This command breaks down this agency's estimate by any columns of the registered table in its current state.
     #[command(mut_arg("job", or_job_name))]
     Records {
         #[command(flatten)]
         dir: Dir,
         #[command(flatten)]
         job: JobArgument,
-        /// Columns of the table, as jobs name them. The job need not have them. Many different numbers are put into bands.
+        /// Columns to group by, under the names that jobs use. They need not be in the job. Numbers with many distinct
+        /// values are grouped into bands.
         #[arg(long, value_name = "COLUMN,..", value_delimiter = ',', required = true)]
         by: Vec<String>,
-        /// Also list so many single records by their lines in the table: those without which the gap would shrink most.
+        /// Also list, by line number, the N records whose removal would shrink the gap most.
         #[arg(long, value_name = "N", default_value_t = 0)]
         top: usize,
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
@@ -66,7 +68,7 @@ async fn records(dir: &DataDir, job: &str, by: &[String], top: usize) -> anyhow:
     let registered = datasets.iter().find(|row| row.name == spec.dataset);
     let registered = registered.with_context(|| {
         format!(
-            "dataset {}, which the job was about, is not registered here any more",
+            "dataset {}, which the job used, is no longer registered here",
             spec.dataset
         )
     })?;
@@ -99,18 +101,18 @@ async fn records(dir: &DataDir, job: &str, by: &[String], top: usize) -> anyhow:
     })
 }
 
-/// What the job says of its agencies.
+/// Returns the job's attribution of the gap to agencies.
 ///
 /// # Errors
-/// Why it says nothing, as far as this node has seen.
+/// Explains why this node's state has no attribution.
 fn attribution(job: &Job, state: &ModelState) -> anyhow::Result<Attribution> {
     let (name, plan) = (&job.spec().name, job.plan());
     let asked = job.spec().fairness.as_ref();
     let asked = asked.with_context(|| format!("job {name} compares no groups of people"))?;
     ensure!(
         asked.attribution,
-        "job {name} compares groups of people and does not say whose data widened a gap: `attribution` is not set in its \
-         section [fairness]"
+        "job {name} compares groups of people but does not attribute gaps to agencies: `attribution` is not set in \
+         its section [fairness]"
     );
     if let Some(said) = job.attribution(state) {
         return Ok(said);
@@ -121,28 +123,28 @@ fn attribution(job: &Job, state: &ModelState) -> anyhow::Result<Attribution> {
         }
         Some(_) if plan.is_settled(state) => {
             bail!(
-                "job {name} has found no two groups that are certainly apart: there is no gap to explain"
+                "job {name} has found no two groups that differ significantly: there is no gap to explain"
             )
         }
         Some(_) if state.completed >= plan.rounds => {
-            bail!("what the last rounds of job {name} say about its agencies drowned in noise")
+            bail!("the attribution of job {name} cannot be distinguished from noise")
         }
         _ => bail!(
-            "{} of {} rounds of job {name} were certified here, and the last ones say whose data widened a gap",
+            "{} of {} rounds of job {name} were certified here, and attribution needs the last ones",
             state.completed,
             plan.rounds
         ),
     }
 }
 
-/// What each record does to the gap: its place among the records, and its part of the agency's own change. `is_there` says
-/// whether the agency's records are among those of the attribution.
+/// Returns each record's index with its share of the agency's effect on the gap. `is_included` states whether the
+/// attribution includes this agency's records.
 fn parts(
     (job, state): (&Job, &ModelState),
     scores: &[Scored],
     is_there: bool,
 ) -> anyhow::Result<Vec<(u32, f64)>> {
-    let mean = job.mean_score(state).context("nobody's records stand out of the noise")?;
+    let mean = job.mean_score(state).context("no agency's records stand out from the noise")?;
     let (mean, mut all) = mean;
     let planned = job.plan().releases().find(|planned| planned.operation.is_by_agency());
     let rate = planned.map_or(1.0, |planned| planned.sampling_rate());
@@ -151,7 +153,7 @@ fn parts(
         all += own;
     }
     let left = 1.0 - own / all;
-    ensure!(left > 0.0, "no other agency's records are there to compare with");
+    ensure!(left > 0.0, "there are no records of other agencies to compare with");
     let part = |scored: &Scored| (scored.row, scored.share * (scored.score - mean) / left);
     Ok(scores.iter().map(part).collect())
 }

@@ -1,4 +1,4 @@
-//! What a data steward sees: the gap, the agency's part in it, and the kinds of records that make it up.
+//! The data steward's report of a fairness gap, the agency's effect on it, and the categories of records behind it.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
@@ -10,31 +10,32 @@ use tributary_value::number::thousands;
 
 use super::kinds::{Kinds, shown};
 
-/// Kinds that are shown; JSON has all.
+/// Maximum number of categories in the text output. JSON has all of them.
 const SHOWN: usize = 30;
 
-/// The whole report. A change is that of the gap without such records: below zero they widen it.
+/// The report. Each change is how the gap would change without the records, so a negative value means that they widen
+/// it.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     /// The job's hash, hex.
     pub(super) job: String,
     pub(super) name: String,
     pub(super) gap: Gap,
-    /// What the federation sees of this agency; absent if its records do not stand out of the noise.
+    /// This agency's published effect. Absent if it is indistinguishable from noise.
     pub(super) change: Option<Interval>,
     /// Records that the model was trained on.
     pub(super) records: u64,
-    /// Whether the table is another one than the job has read.
+    /// Whether the table has changed since the job read it.
     pub(super) has_changed: bool,
-    /// By which the records are told apart.
+    /// The columns by which records are grouped.
     pub(super) columns: Vec<String>,
-    /// The one first without which the gap would shrink most.
+    /// The categories, starting with the one whose removal would shrink the gap most.
     pub(super) kinds: Vec<Kind>,
     /// Single records, in the same order.
     pub(super) singles: Vec<Single>,
 }
 
-/// Between whom it is.
+/// The groups between which the gap exists.
 #[derive(Debug, Serialize)]
 pub(super) struct Gap {
     by: String,
@@ -46,21 +47,21 @@ pub(super) struct Gap {
     is_ranked_only: bool,
 }
 
-/// Records of one kind.
+/// The effect of one category of records.
 #[derive(Debug, Serialize)]
 pub(super) struct Kind {
-    /// A column and what it says, of each column.
+    /// The name and value of each column.
     pub(super) is: Vec<String>,
     pub(super) records: u64,
     pub(super) change: f64,
-    /// The change over what all kinds do, whichever way: all shares without their signs are 1 together.
+    /// The change divided by the sum of all categories' absolute changes.
     pub(super) share: f64,
 }
 
 /// One record.
 #[derive(Debug, Serialize)]
 pub(super) struct Single {
-    /// Where it stands in the table.
+    /// The record's line in the table.
     pub(super) line: u64,
     pub(super) is: Vec<String>,
     pub(super) change: f64,
@@ -74,7 +75,7 @@ impl From<Attribution> for Gap {
 }
 
 impl Kind {
-    /// All kinds, of records with their parts of the change.
+    /// Sums the records' effects by category.
     pub(super) fn all(columns: &[Kinds], parts: &[(u32, f64)]) -> Vec<Self> {
         let mut found: BTreeMap<Vec<u32>, (u64, f64)> = BTreeMap::new();
         for (record, part) in parts {
@@ -97,7 +98,7 @@ impl Kind {
 }
 
 impl Single {
-    /// The first so many records. `lines` says where each stands.
+    /// Returns the `count` records that widen the gap most. `lines` gives each record's line number.
     pub(super) fn first(
         count: usize,
         columns: &[Kinds],
@@ -122,7 +123,7 @@ impl Display for Report {
             (&self.gap, &self.name);
         writeln!(
             f,
-            "For your eyes alone: computed here from your table and the published sums, and sent nowhere.\n"
+            "Private report: computed here from your table and the published sums, and sent nowhere.\n"
         )?;
         let among = match label {
             Some(true) => ", among records with a positive label",
@@ -137,18 +138,18 @@ impl Display for Report {
         match self.change {
             Some(_) if *is_ranked_only => writeln!(
                 f,
-                "without this agency's {records} records the gap would change; of a network only shares can be said"
+                "without this agency's {records} records the gap would change; for a neural network only shares can be estimated"
             )?,
             Some(Interval { value, low, high }) => writeln!(
                 f,
                 "without this agency's {records} records the gap would change by {value:+.3} ({low:+.3} to {high:+.3})"
             )?,
-            None => writeln!(f, "this agency's {records} records do not stand out of the noise")?,
+            None => writeln!(f, "this agency's {records} records do not stand out from the noise")?,
         }
         if self.has_changed {
             writeln!(
                 f,
-                "ATTENTION: the table or its mapping has changed since the job; this is about the records of now"
+                "ATTENTION: the table or its mapping has changed since the job; this report uses the current records"
             )?;
         }
         writeln!(f, "\nwithout these records (below zero: the gap would shrink)")?;

@@ -6,7 +6,7 @@ use crate::fixtures::groups::{Table, federation, job, states};
 use crate::fixtures::{Federation, JOB, enrolled};
 use crate::state::storage::{DatasetRow, Durable as _, Storage};
 
-/// Keeps a job with its newest certified state, as rounds leave it; its hash.
+/// Stores a job with its latest certified state and returns its hash.
 async fn keep(storage: &Storage, job: &Job, state: &ModelState) -> String {
     let (hash, manifest) = (job.hash().to_string(), job.text().to_owned());
     let accepted = Record::Accepted { entry: None, job: hash.clone(), manifest };
@@ -51,7 +51,7 @@ async fn kinds_of_records_add_up_to_what_the_federation_sees() {
     let (sum, said) = (report.kinds.iter().map(|kind| kind.change).sum::<f64>(), report.change);
     let said = said.unwrap().value;
     assert!(said < 0.0 && (sum / said - 1.0).abs() < 0.01, "{sum} {said}");
-    // Men with the label and women without it are why the model tells them apart.
+    // Positively labelled men and negatively labelled women cause the model's gap.
     let is: Vec<String> = report.kinds.iter().map(|kind| kind.is.join(", ")).collect();
     let mut first = [&*is[0], &*is[1]];
     first.sort_unstable();
@@ -84,7 +84,7 @@ async fn a_job_that_says_nothing_about_its_agencies_says_why() {
     let other = federation(&job("attribution = true\nthreshold = 0.4\n"), [Table::Alike; 5]);
     for (job, state, says) in [
         (&plain, &plain.initial_state(), "compares no groups of people"),
-        (&short.job, of_short.last().unwrap(), "does not say whose data"),
+        (&short.job, of_short.last().unwrap(), "does not attribute gaps"),
         (&whole.job, of_whole.last().unwrap(), "has passed"),
         (&other.job, &of_whole[4], "4 of 15 rounds"),
     ] {

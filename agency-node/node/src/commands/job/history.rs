@@ -1,4 +1,5 @@
-//! `agency-node job checkpoints`: the aggregator's signed checkpoints, and whether a record agrees with them.
+//! The `agency-node job checkpoints` command, which lists the aggregator's signed checkpoints or checks a job log
+//! against them.
 
 use std::fs::File;
 use std::io::BufReader;
@@ -13,7 +14,7 @@ use crate::commands::support::io::read_text;
 use crate::data_dir::DataDir;
 use crate::engine::StoredCheckpoint;
 
-/// Lists what was kept, or checks a job's evidence.
+/// Lists the stored checkpoints, or checks a job's evidence.
 pub(crate) async fn checkpoints(dir: &DataDir, evidence: Option<&Path>) -> anyhow::Result<()> {
     let storage = dir.storage_as_it_is().await?;
     if let Some(folder) = evidence {
@@ -23,15 +24,14 @@ pub(crate) async fn checkpoints(dir: &DataDir, evidence: Option<&Path>) -> anyho
         let kept = storage.checkpoints(&job).await?;
         let entries = check(&folder.join("rounds.jsonl"), &key, &job, &kept)?;
         println!(
-            "the record of {entries} entries is signed by the pinned key and goes through all {} \
-             checkpoints kept here",
+            "the job log of {entries} entries is signed by the pinned key and matches all {} checkpoints kept here",
             kept.len()
         );
         return Ok(());
     }
     let jobs = storage.checkpointed_jobs().await?;
     if jobs.is_empty() {
-        println!("none kept yet: they come with every certified round");
+        println!("no checkpoints are stored yet: one arrives with every certified round");
     }
     for job in jobs {
         println!("job {job}");
@@ -45,7 +45,7 @@ pub(crate) async fn checkpoints(dir: &DataDir, evidence: Option<&Path>) -> anyho
     Ok(())
 }
 
-/// Checks a record against what was kept; returns its number of entries.
+/// Checks a job log against the stored checkpoints, and returns its number of entries.
 fn check(
     record: &Path,
     key: &VerifyingKey,
@@ -67,14 +67,14 @@ fn check(
         match found {
             Some(hash) if *hash == signed => {}
             Some(hash) => bail!(
-                "the record was rewritten: the aggregator signed that entry {} is {signed}, in {} it is \
-                 {hash}. Keep both: together they prove it",
+                "the job log was rewritten: the aggregator signed that entry {} is {signed}, in {} it is {hash}. \
+                 Keep both: together they prove it",
                 kept.length - 1,
                 record.display()
             ),
             None => bail!(
-                "the record was cut off: the aggregator signed {} entries ending in {signed}, {} has {}. \
-                 Ask for the whole record; if there is none, keep both",
+                "the job log was truncated: the aggregator signed {} entries ending in {signed}, {} has {}. Ask for \
+                 the whole job log; if there is none, keep both",
                 kept.length,
                 record.display(),
                 hashes.len()
@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(check(&path, &key, "j", &kept).unwrap(), 6);
         record(dir.path(), &identity, 5, "a");
         let cut = check(&path, &key, "j", &kept).unwrap_err().to_string();
-        assert!(cut.contains("cut off") && cut.contains("6 entries"), "{cut}");
+        assert!(cut.contains("truncated") && cut.contains("6 entries"), "{cut}");
         record(dir.path(), &identity, 8, "b");
         let other = check(&path, &key, "j", &kept).unwrap_err().to_string();
         assert!(other.contains("rewritten") && other.contains("entry 2"), "{other}");

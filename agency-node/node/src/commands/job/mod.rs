@@ -1,4 +1,4 @@
-//! `agency-node job`: look at what is in progress, or end it here.
+//! The `agency-node job` commands, which inspect or end jobs in progress.
 
 pub(crate) mod history;
 
@@ -13,26 +13,26 @@ use crate::engine::{Record, StoredJob};
 use crate::session::timestamp;
 use crate::state::storage::Durable as _;
 
-/// Digits of a hash that name a job.
+/// Minimum length of a hash prefix that identifies a job.
 const SHORTEST: usize = 8;
 
-/// Look at what is in progress, or end it here.
+/// Inspect the jobs in progress, or end one at this node.
 #[derive(Debug, Subcommand)]
 pub enum Job {
     /// Show the jobs in progress: what each is for, and what it has charged.
     Show(Dir),
-    /// End a job in progress at this agency, for good. The daemon must not run meanwhile.
+    /// Permanently end a job in progress at this agency. The daemon must be stopped.
     ///
-    /// What it has charged stays charged, its reservation is released, its keys are erased,
-    /// and this node never accepts the job again. The others may go on without this agency.
+    /// The job's charges stand, its reservation is released and its keys are erased. This node never accepts the job
+    /// again. The other agencies may continue without it.
     Abandon {
         #[command(flatten)]
         dir: Dir,
-        /// Its name or the beginning of its hash, as `job show` prints them. Needed where several jobs train.
+        /// The job's name or hash prefix, as printed by `job show`. Required if several training jobs are in progress.
         job: Option<String>,
     },
-    /// Show the aggregator's signed checkpoints that this node has kept, or check a job's record
-    /// against them: a history that was rewritten or cut off contradicts at least one of them.
+    /// Show the aggregator's signed checkpoints that this node has stored, or check a job log against them. A rewritten
+    /// or truncated log contradicts at least one.
     Checkpoints {
         #[command(flatten)]
         dir: Dir,
@@ -64,7 +64,7 @@ async fn show(dir: &DataDir) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     let jobs = storage.open_jobs().await?;
     if jobs.is_empty() {
-        println!("in no job");
+        println!("no job is in progress");
         return Ok(());
     }
     let book = Book::replay(&storage.book().await?)?;
@@ -93,7 +93,7 @@ fn show_job(job: &StoredJob, book: &Book) {
     }
 }
 
-/// The job that somebody names; if none is named, all, unless several of them train.
+/// Selects the named job. Without a name it selects all jobs, unless there are several training jobs.
 fn chosen(mut jobs: Vec<StoredJob>, named: Option<&str>) -> anyhow::Result<Vec<StoredJob>> {
     let line = |job: &StoredJob| format!("\n  {}  {}", hex::encode(job.hash()), name(job));
     let all: String = jobs.iter().map(line).collect();
@@ -120,23 +120,23 @@ async fn abandon(dir: &DataDir, named: Option<&str>) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     let jobs = chosen(storage.open_jobs().await?, named)?;
     if jobs.is_empty() {
-        println!("in no job; nothing to abandon");
+        println!("no job is in progress; nothing to abandon");
     }
     let mut book = Book::replay(&storage.book().await?)?;
     for job in jobs {
         let hex = hex::encode(job.hash());
         let entry = book.close(&hex, &timestamp(), &dir.identity()?)?;
         let outcome = "abandoned by the agency's operator".to_owned();
-        let event = context::done("job abandon", format!("job {hex} is over here"));
+        let event = context::done("job abandon", format!("job {hex} has ended at this node"));
         let ended = Record::Ended { entry, job: hex, outcome, keeps: job.keeps() };
         storage.persist(&ended).await?;
         context::note(&storage, &event).await?;
-        println!("{} is over here; what it charged stays charged", name(&job));
+        println!("{} has ended at this node; its charges remain", name(&job));
     }
     Ok(())
 }
 
-/// In words, as far as the stored manifest can still be read.
+/// Describes a job, as far as its stored manifest is readable.
 fn name(job: &StoredJob) -> String {
     match tributary_job::Manifest::from_canonical(&job.manifest) {
         Ok(manifest) => format!("job {}: {}", manifest.spec.name, manifest.spec.purpose()),

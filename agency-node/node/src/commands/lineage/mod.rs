@@ -1,6 +1,6 @@
-//! `agency-node lineage`: what of this agency was behind a job, by its own record and registrations.
+//! The `agency-node lineage` command, which shows this agency's inputs to a job from its audit log and registrations.
 //!
-//! For the agency alone: it names files and mappings, of which nobody else hears.
+//! The report is private, because it names files and mappings that no other party knows.
 
 mod record;
 
@@ -23,12 +23,12 @@ pub struct Lineage {
     dir: Dir,
     #[command(flatten)]
     job: JobArgument,
-    /// As JSON.
+    /// Print JSON.
     #[arg(long)]
     json: bool,
 }
 
-/// What was behind a job.
+/// This agency's inputs to a job.
 #[derive(Debug, Serialize)]
 struct Report {
     #[serde(flatten)]
@@ -43,11 +43,11 @@ struct Report {
 #[derive(Debug, Serialize)]
 struct Registered {
     path: String,
-    /// How it is read, in words.
+    /// Description of the file format.
     format: String,
     /// Text of the mapping.
     mapping: Option<String>,
-    /// The version of what it holds now.
+    /// The dataset's current version.
     dataset_version: Option<String>,
     /// Why it cannot be read.
     problem: Option<String>,
@@ -64,13 +64,13 @@ impl Lineage {
     }
 }
 
-/// The version of the dataset that was behind a job last, by its hash, hex; `None` if this node's record does not say.
+/// Returns the dataset version that a job last used, or `None` if the audit log does not record it.
 pub(super) async fn version_behind(storage: &Storage, job: &str) -> anyhow::Result<Option<String>> {
     let job = recorded(storage, job).await?;
     Ok(job.and_then(|mut job| job.parts.pop()).map(|part| part.dataset_version))
 }
 
-/// The job whose hash begins like this, from the lines that name it or a version of a dataset.
+/// Finds a job by hash prefix in the audit log lines that name it or a dataset version.
 async fn recorded(storage: &Storage, prefix: &str) -> anyhow::Result<Option<RecordedJob>> {
     record::find(
         &storage.audit_lines_with(&[prefix, crate::state::audit::ABOUT_DATASETS]).await?,
@@ -139,7 +139,7 @@ impl fmt::Display for Report {
             writeln!(f, "  {rounds} rounds charged, in {attempts} attempts")?;
         }
         match ended {
-            Some(ended) => writeln!(f, "over since {}: {}", ended.at, ended.outcome)?,
+            Some(ended) => writeln!(f, "ended at {}: {}", ended.at, ended.outcome)?,
             None => writeln!(f, "in progress")?,
         }
         let mapping = self.registered.as_ref().and_then(|registered| registered.mapping.as_ref());
@@ -154,16 +154,16 @@ impl fmt::Display for Report {
 }
 
 impl Report {
-    /// Whether file and mapping are still those of a version.
+    /// Describes whether the file and mapping have changed since a period of the job.
     fn file_behind(&self, part: &Part) -> String {
         let now = self.registered.as_ref().and_then(|file| file.dataset_version.as_ref());
         match (now, &part.changed) {
             (Some(now), _) if *now == part.dataset_version => {
-                "file and mapping are as they were".to_owned()
+                "file and mapping are unchanged".to_owned()
             }
-            (_, Some(changed)) => format!("file or mapping are others since {changed}"),
+            (_, Some(changed)) => format!("file or mapping changed at {changed}"),
             (Some(_), None) => "file or mapping have changed since".to_owned(),
-            (None, None) => "nobody can say now whether file and mapping have changed".to_owned(),
+            (None, None) => "it is unknown whether file and mapping have changed".to_owned(),
         }
     }
 }

@@ -1,6 +1,6 @@
-//! What the audit record says of one job: what of this agency was behind it, one version after the other.
+//! Reconstructs a job's sequence of dataset versions and approvals from the audit log.
 //!
-//! Knows no files and no database. Whether the record itself can be believed is `audit verify`'s to say.
+//! This module uses no files or database. `audit verify` checks the log's integrity.
 
 use std::collections::BTreeSet;
 
@@ -20,29 +20,29 @@ pub(super) struct RecordedJob {
     pub(super) dataset: String,
     /// Privacy mode.
     pub(super) mode: String,
-    /// Epsilon that it plans for; absent in mode `none`.
+    /// The planned epsilon. Absent in mode `none`.
     pub(super) epsilon: Option<f64>,
-    /// In order.
+    /// The job's periods, in chronological order.
     pub(super) parts: Vec<Part>,
     /// When and how it ended here.
     pub(super) ended: Option<Ended>,
 }
 
-/// A time in which the same was behind the job: version, card and approval.
+/// A period in which a job used the same dataset version, card and approval.
 #[derive(Debug, Serialize)]
 pub(super) struct Part {
-    /// RFC 3339.
+    /// Start time, in RFC 3339 format.
     pub(super) from: String,
-    /// RFC 3339; absent while it goes on.
+    /// End time, in RFC 3339 format. Absent while the period continues.
     pub(super) to: Option<String>,
     pub(super) dataset_version: String,
-    /// Why the job might run, in words.
+    /// The basis on which the job was approved.
     pub(super) grounds: String,
-    /// What the aggregator was told; absent from records of earlier software.
+    /// The source statement. Absent in logs of earlier versions.
     pub(super) statement: Option<SourceStatement>,
     pub(super) rounds_charged: usize,
     pub(super) attempts_charged: u32,
-    /// When the record first says that the dataset is another version.
+    /// The time at which the log first records a different dataset version.
     pub(super) changed: Option<String>,
     #[serde(skip)]
     rounds: BTreeSet<u32>,
@@ -55,12 +55,12 @@ pub(super) struct Ended {
     pub(super) outcome: String,
 }
 
-/// The one job that was accepted here and whose hash begins like this.
+/// Finds the unique accepted job with this hash prefix.
 pub(super) fn find(lines: &[String], prefix: &str) -> anyhow::Result<Option<RecordedJob>> {
     let mut found: Option<RecordedJob> = None;
     for line in lines {
         let entry: Entry = serde_json::from_str(line)?;
-        // Kinds of newer software say nothing here.
+        // Skip event kinds of newer versions.
         let Ok(event) = Event::from_body(&entry.body) else { continue };
         if let Event::JobAccepted { job, .. } = &event
             && job.hash.starts_with(prefix)
@@ -129,7 +129,7 @@ impl RecordedJob {
         }
     }
 
-    /// Something else is behind the job from now on; the same, said again after a restart, is no news.
+    /// Starts a new period, unless it repeats the current one after a restart.
     fn begin(
         &mut self,
         from: String,
@@ -157,7 +157,7 @@ impl RecordedJob {
     }
 }
 
-/// What it says. The chain around it is signed with the same key.
+/// Parses a source statement without verifying it. The enclosing log is signed with the same key.
 fn read(source: &SignedSource) -> Option<SourceStatement> {
     serde_json::from_str(&source.statement).ok()
 }

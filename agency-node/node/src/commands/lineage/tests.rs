@@ -1,4 +1,4 @@
-//! A record of a job that went on with another version, and what is said about it.
+//! Tests of the lineage of a job that continued with a new dataset version.
 
 use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
 
@@ -90,7 +90,7 @@ async fn each_version_behind_a_job_is_named_with_what_it_was_charged() {
         release(0, 0),
         release(1, 0),
         release(1, 1),
-        // A restart says the same again.
+        // A restart logs the same event again.
         resumed("old", "one"),
         Event::DatasetChanged { dataset, was, is },
         resumed(&now, "two"),
@@ -109,8 +109,8 @@ async fn each_version_behind_a_job_is_named_with_what_it_was_charged() {
     let text = found.to_string();
     for words in [
         "t.csv (csv, 1 mapped column)",
-        "file or mapping are others since 2026-01-01T00:06:00Z",
-        "file and mapping are as they were",
+        "file or mapping changed at 2026-01-01T00:06:00Z",
+        "file and mapping are unchanged",
         "approved by joe",
         "card two",
         "2 rounds charged, in 3 attempts",
@@ -129,7 +129,7 @@ async fn each_version_behind_a_job_is_named_with_what_it_was_charged() {
     let found = report(&dir, HASH).await.unwrap();
     assert_eq!(found.job.parts[1].to.as_deref(), Some("2026-01-01T00:20:00Z"));
     let text = found.to_string();
-    for words in ["withdrawn since 2026", "cannot be read now", "nobody can say", "completed"] {
+    for words in ["withdrawn since 2026", "cannot be read now", "it is unknown whether", "completed"] {
         assert!(text.contains(words), "{words} is not in:\n{text}");
     }
     let json = serde_json::to_value(&found).unwrap();

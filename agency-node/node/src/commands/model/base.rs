@@ -1,6 +1,7 @@
-//! `agency-node model fetch`: a person brings the pretrained model that a job names. The daemon fetches nothing.
+//! The `agency-node model fetch` command, with which an operator fetches a job's pretrained model. The daemon downloads
+//! nothing.
 //!
-//! What counts is the content: every file has the length and the SHA-256 that the job says, wherever it came from.
+//! Every file must have the length and SHA-256 given in the job, regardless of its source.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use tributary_job::spec::{ModelSpec, TokenizerSpec};
 use crate::commands::Dir;
 use crate::commands::support::context::{self, CommandContext};
 
-/// Longest tokenizer that is taken: their files are a few MB.
+/// Maximum size of a tokenizer file. Typical ones have a few MB.
 const MAX_TOKENIZER: u64 = 256 << 20;
 
 /// A pretrained model as a job names it.
@@ -57,7 +58,7 @@ impl<'a> Base<'a> {
     }
 }
 
-/// What a steward should know of a job whose pretrained model is not here; `None` where nothing is missing.
+/// Returns a note for the steward if a job's pretrained model is missing.
 pub(crate) fn remark(context: &CommandContext, job: &Job) -> Option<String> {
     let base = Base::of(job)?;
     let missing = base.missing(&Assets::new(context.storage.dir().join("assets")));
@@ -76,13 +77,13 @@ pub(crate) fn remark(context: &CommandContext, job: &Job) -> Option<String> {
     ))
 }
 
-/// Does it.
+/// Fetches the missing files of a job's pretrained model.
 pub(crate) async fn fetch(dir: &Dir, job: &str, from: Option<&Path>) -> anyhow::Result<()> {
     let context = CommandContext::open(dir).await?;
     let job = context.read(&context.request(job).await?)?;
     let Some(base) = Base::of(&job) else {
         bail!(
-            "{} names no pretrained model; what a job names by its hash alone is put into `assets` by hand",
+            "{} names no pretrained model; files that a job identifies only by hash must be copied into `assets` by hand",
             job.spec().name
         )
     };
@@ -99,7 +100,7 @@ pub(crate) async fn fetch(dir: &Dir, job: &str, from: Option<&Path>) -> anyhow::
         let (received, to) = (incoming.join(&name), folder.join(&name));
         tokio::task::block_in_place(|| bring(&base, file, from, &received))?;
         std::fs::rename(&received, &to).with_context(|| format!("{}", to.display()))?;
-        println!("{}: as the job says", to.display());
+        println!("{}: matches the job", to.display());
     }
     // Fails, as intended, while it holds a download that can be resumed.
     let _ = std::fs::remove_dir(&incoming);
@@ -109,7 +110,7 @@ pub(crate) async fn fetch(dir: &Dir, job: &str, from: Option<&Path>) -> anyhow::
     Ok(())
 }
 
-/// Brings one file: from the folder that was named, the usual cache, or the model hub.
+/// Fetches one file from the given folder, the Hugging Face cache or the model hub.
 fn bring(base: &Base<'_>, file: &PublicFile, from: Option<&Path>, to: &Path) -> anyhow::Result<()> {
     let (bytes, sha256) = (file.bytes, file.sha256.as_str());
     let here: Option<PathBuf> = match from {
@@ -121,13 +122,13 @@ fn bring(base: &Base<'_>, file: &PublicFile, from: Option<&Path>, to: &Path) -> 
         let copied = copy(source, to, (bytes, Some(sha256)));
         match copied {
             Err(problem) if from.is_some() => bail!("{} {problem}", path.display()),
-            // What is in the cache may be broken.
+            // The cached file may be corrupt.
             Err(_) => {}
             Ok(()) => return Ok(()),
         }
     }
     let Some(revision) = base.revision.filter(|_| is_name(base.name)) else {
-        bail!("{} is no model of the hub: bring its files yourself, with --from FOLDER", base.name);
+        bail!("{} is not a model on the hub: supply its files yourself, with --from FOLDER", base.name);
     };
     let client = Client::from_env()?;
     let known = Some((bytes, sha256));

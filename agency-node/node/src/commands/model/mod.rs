@@ -1,7 +1,7 @@
-//! `agency-node model`: the models of this agency's jobs, with the tensors that never left it.
+//! The `agency-node model` commands for this agency's models, including their personalised tensors.
 //!
-//! Reads the state beside a running daemon. What it writes is readable by its owner alone: tensors that
-//! stay at the agencies are trained on this agency's records without any noise.
+//! They can read the state while the daemon runs. Exported files are readable only by their owner, because personalised
+//! tensors are trained on this agency's records without noise.
 
 pub(crate) mod base;
 mod trial;
@@ -22,34 +22,35 @@ use crate::data_dir::DataDir;
 use crate::engine::AgencyModel;
 use crate::state::storage::{Change, ModelRow, Storage};
 
-/// Export this agency's model of a job; bring the pretrained one that a job needs, and try it here.
+/// Export this agency's model of a job, or fetch and try the pretrained model that a job needs.
 #[derive(Debug, Subcommand)]
 pub enum Model {
-    /// Write the model of a job as safetensors, with its provenance in the metadata: the newest certified
-    /// state here and, where the job keeps tensors at the agencies, this agency's own in their places.
+    /// Write a job's model as safetensors, with its provenance in the metadata. This is the latest certified state,
+    /// with this agency's personalised tensors if the job has any.
     ///
-    /// Only the file's owner can read it. With tensors that never left this agency it is for this
-    /// agency alone: they contain no noise, so whoever has them can learn about its records.
+    /// Only the file's owner can read it. A model with personalised tensors must stay at this agency: they contain no
+    /// noise, so anyone who has them can learn about its records.
     #[command(mut_arg("job", or_job_name))]
     Export {
         #[command(flatten)]
         dir: Dir,
         #[command(flatten)]
         job: JobArgument,
-        /// The file.
+        /// The file to write.
         #[arg(long, default_value = "model.safetensors")]
         out: PathBuf,
     },
-    /// Bring the pretrained model that a job needs: from a folder, the cache that Hugging Face's software keeps, or the model
-    /// hub (a mirror: HF_ENDPOINT).
+    /// Fetch the pretrained model that a job needs: from a folder, the cache that Hugging Face's software keeps, or the
+    /// model hub (a mirror: HF_ENDPOINT).
     ///
-    /// Every file is checked against the job's length and SHA-256. The node itself fetches nothing and opens no such connection.
+    /// Every file is checked against the job's length and SHA-256. The node itself fetches nothing and opens no such
+    /// connection.
     Fetch {
         #[command(flatten)]
         dir: Dir,
         #[command(flatten)]
         job: JobArgument,
-        /// A folder with the model's files, such as a medium that was carried here.
+        /// A folder with the model's files, for example on removable media.
         #[arg(long, value_name = "FOLDER")]
         from: Option<PathBuf>,
     },
@@ -65,7 +66,7 @@ pub enum Model {
         #[command(flatten)]
         options: trial::Options,
     },
-    /// Delete the tensors that this agency kept for itself in a job that is over.
+    /// Delete this agency's personalised tensors of a finished job.
     #[command(mut_arg("job", or_job_name))]
     Forget {
         #[command(flatten)]
@@ -94,7 +95,7 @@ async fn export(dir: &DataDir, job: &str, out: &Path) -> anyhow::Result<()> {
     let bytes = model.encode(&dir.config()?.agency).map_err(anyhow::Error::msg)?;
     let (spec, own) = (model.job.spec(), model.job.plan().personal_names());
     let what = if own.is_empty() { "what is shared" } else { "with this agency's own tensors" };
-    // Before the file: who took it is in the record, whatever happens next.
+    // Write the audit event before the file, so that every export is recorded.
     let outcome = format!("the model of job {}, {what}", row.job);
     context::note_done(&storage, "model export", &outcome).await?;
     tributary_files::save(out, &bytes, true)
@@ -121,17 +122,17 @@ async fn export(dir: &DataDir, job: &str, out: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What somebody should know who takes a model past its job's gate; `None` where it passes, or there is none.
+/// Returns a warning if the model has not passed its job's fairness gate, or `None` if it passed or there is no gate.
 fn about_groups(job: &Job, state: &ModelState) -> Option<&'static str> {
     job.spec().fairness.as_ref()?;
     match job.fairness(state).map(|checked| checked.verdict) {
         Some(Verdict::Pass) => None,
         Some(_) => Some(
-            "it did not pass its job's gate, by which groups of people are treated alike: the aggregator gives it to nobody \
-             unless an operator lets it out, so do not pass the file on",
+            "it did not pass its job's fairness gate: the aggregator releases it only with an operator's waiver, so \
+             do not pass the file on",
         ),
         None => Some(
-            "nobody has checked whether it treats groups of people as alike as its job asks, so do not pass the file on",
+            "it has not been checked against its job's fairness gate, so do not pass the file on",
         ),
     }
 }
@@ -147,25 +148,25 @@ async fn forget(dir: &DataDir, job: &str) -> anyhow::Result<()> {
     let event = context::done("model forget", format!("own tensors of job {}", row.job));
     let now = context::now(&storage).await?;
     storage.record(&now.0, &event, Change::Forget(&row.job)).await?;
-    println!("what this agency kept for itself in job {} is deleted", row.job);
+    println!("this agency's own tensors of job {} are deleted", row.job);
     Ok(())
 }
 
-/// The one job that is called like this, with this agency's model.
+/// Loads this agency's model of the job with this name or hash prefix.
 pub(super) async fn load(
     storage: &Storage,
     wanted: &str,
 ) -> anyhow::Result<(ModelRow, AgencyModel)> {
     let row = find(storage, wanted).await?;
     let stored = storage.model(&row.job).await?;
-    let stored = stored.with_context(|| format!("job {} is not here any more", row.job))?;
+    let stored = stored.with_context(|| format!("job {} is no longer stored here", row.job))?;
     Ok((row, AgencyModel::of(&stored).map_err(anyhow::Error::msg)?))
 }
 
-/// The one job that is called like this.
+/// Finds the unique job with this name or hash prefix.
 async fn find(storage: &Storage, wanted: &str) -> anyhow::Result<ModelRow> {
     let mut rows = storage.models().await?;
-    // A question has a certified state and no model.
+    // A query has a certified state but no model.
     let asks = |manifest: Manifest| manifest.spec.is_question();
     rows.retain(|row| !Manifest::from_canonical(&row.manifest).is_ok_and(asks));
     let is = |row: &&ModelRow| {
@@ -215,13 +216,13 @@ mod tests {
             [of(&states[1]), of(states.last().unwrap())]
         };
         let ([early, alike], [_, apart]) = (says(Table::Alike), says(Table::Apart));
-        assert!(early.contains("nobody has checked") && alike.is_empty(), "{early} {alike}");
-        assert!(apart.contains("did not pass its job's gate"), "{apart}");
+        assert!(early.contains("has not been checked") && alike.is_empty(), "{early} {alike}");
+        assert!(apart.contains("did not pass its job's fairness gate"), "{apart}");
         let plain = Federation::new(JOB).job;
         assert_eq!(about_groups(&plain, &plain.initial_state()), None);
     }
 
-    /// From the job to the operator's file, which has all tensors and is nobody else's to read.
+    /// The exported file contains all tensors and is readable only by the operator.
     #[tokio::test]
     async fn the_operator_takes_the_whole_model_when_the_job_is_over() {
         let job = certified::job()
@@ -263,7 +264,7 @@ mod tests {
         }
         run("forget").await.unwrap();
         let problem = run("export").await.unwrap_err().to_string();
-        assert!(problem.contains("not here any more"), "{problem}");
+        assert!(problem.contains("no longer stored"), "{problem}");
         let record = storage.audit_lines().await.unwrap().join("\n");
         assert!(record.contains("model export") && record.contains("model forget"), "{record}");
     }

@@ -35,7 +35,7 @@ pub struct Options {
     no_compare: bool,
 }
 
-/// What one configuration computed.
+/// The results of a trial with one configuration.
 struct Measured {
     place: String,
     loading_seconds: f64,
@@ -91,7 +91,7 @@ fn report(
     ];
     let refusal =
         policy.check(job).err().map(|refusal| format!("the policy refuses this job: {refusal}"));
-    let title = format!("Trial of {} on made-up records", job.spec().name);
+    let title = format!("Trial of {} on synthetic records", job.spec().name);
     print!("{}", in_lines(&[Section::new(title).facts(facts).warn(refusal)]));
     compare(job, (trainers, policy), &measured.gradient, options)
 }
@@ -148,7 +148,7 @@ fn measure(
     records: usize,
 ) -> anyhow::Result<Measured> {
     let JobSpec { model, data, .. } = job.spec();
-    let hint = || format!("`agency-node model fetch {}` brings the base", job.hash());
+    let hint = || format!("`agency-node model fetch {}` downloads the base model", job.hash());
     let assets = trainers.assets_for(model, data).with_context(hint)?;
     let (allowed, begun) = (policy.allowed_model_types(), Instant::now());
     if trainers.machine().uses_transformers((model, data), Some(allowed)) {
@@ -196,7 +196,7 @@ fn time(
     let first = sum(0..1)?;
     ensure!(
         first.non_finite == 0,
-        "the gradient of a made-up record is not finite with these settings"
+        "the gradient of a synthetic record is not finite with these settings"
     );
     let timed = Instant::now();
     sum(1..1 + records)?;

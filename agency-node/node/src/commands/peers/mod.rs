@@ -1,4 +1,4 @@
-//! `agency-node peers`: which signing keys the other agencies have, by this agency's own list.
+//! The `agency-node peers` commands, which manage the pinned signing keys of other agencies.
 
 pub(crate) mod roster;
 
@@ -101,7 +101,7 @@ impl Peers {
     }
 }
 
-/// Agencies and fingerprints, without one's own.
+/// Parses agency names and fingerprints, skipping this agency's own.
 fn parse(text: &str, own: &str) -> anyhow::Result<Vec<(String, String)>> {
     let mut pairs = Vec::new();
     for (i, line) in text.lines().enumerate() {
@@ -123,7 +123,7 @@ fn parse(text: &str, own: &str) -> anyhow::Result<Vec<(String, String)>> {
     Ok(pairs)
 }
 
-/// All of them are checked before the first is pinned.
+/// Pins keys, after validating all of them.
 async fn pin(
     context: &CommandContext,
     pairs: &[(String, String)],
@@ -137,8 +137,8 @@ async fn pin(
         }
         match known.insert(agency.clone(), fingerprint.clone()) {
             Some(pinned) if pinned != *fingerprint => bail!(
-                "{agency} is pinned to {pinned}, not {fingerprint}. If its key was replaced and that \
-                 agency itself says so: `agency-node peers remove {agency}`, then add it again"
+                "{agency} is pinned to {pinned}, not {fingerprint}. If its key was replaced and that agency itself \
+                 confirms it: `agency-node peers remove {agency}`, then add it again"
             ),
             _ => {}
         }
@@ -186,7 +186,7 @@ async fn remove(context: &CommandContext, agency: &str) -> anyhow::Result<()> {
         bail!("no key of {agency} is pinned; see `agency-node peers list`");
     };
     context.record(&event("removed", agency, fingerprint), Change::Unpin(agency)).await?;
-    println!("the key of {agency} is not pinned any more");
+    println!("the key of {agency} is no longer pinned");
     Ok(())
 }
 

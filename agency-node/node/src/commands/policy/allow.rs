@@ -36,11 +36,11 @@ pub(crate) struct Allow {
     min_survivors: Option<u16>,
 }
 
-/// The policy's text, and what it means.
+/// The policy's text and its parsed form.
 struct Document {
     text: String,
     policy: Policy,
-    /// The edits so far, for people.
+    /// Human-readable descriptions of the edits so far.
     changes: Vec<String>,
 }
 
@@ -48,14 +48,14 @@ impl Allow {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let dir = self.dir.open()?;
         let config = dir.config()?;
-        // For its message about a missing or invalid file.
+        // Load the policy first, to report a missing or invalid file.
         dir.policy(&config)?;
         // The policy may be a link into a folder of settings.
         let path = dir.path().join(&config.policy).canonicalize()?;
         let mut document = Document::parse(tributary_files::read_text(&path)?)?;
         self.apply(&mut document).with_context(|| format!("{} was not changed", path.display()))?;
         if document.changes.is_empty() {
-            println!("the policy allows this already");
+            println!("the policy already allows this");
             return Ok(());
         }
         let storage = dir.storage_as_it_is().await?;
@@ -63,7 +63,7 @@ impl Allow {
         tributary_files::replace(&path, document.text.as_bytes(), Some(mode))
             .with_context(|| format!("writing {}", path.display()))?;
         let outcome = document.changes.join("; ");
-        println!("{}: {outcome}. That counts at once", path.display());
+        println!("{}: {outcome}. The change applies immediately", path.display());
         context::note_done(&storage, "policy allow", &outcome).await
     }
 
@@ -159,7 +159,7 @@ impl Document {
         Some([self.text.get(..range.start)?, new, self.text.get(range.end..)?].concat())
     }
 
-    /// Where the value under these nested keys stands.
+    /// Returns the byte range of the value under these nested keys.
     fn span(&self, keys: &[&str]) -> Option<Range<usize>> {
         let root = DeTable::parse(&self.text).ok()?;
         let (last, parents) = keys.split_last()?;

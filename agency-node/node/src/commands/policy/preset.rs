@@ -4,23 +4,23 @@ use clap::ValueEnum;
 use tributary_job::Operation;
 
 /// A named policy. All of them require pinned keys, differential privacy for each record, and a steward for anything
-/// but small questions.
+/// but small queries.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, ValueEnum, serde::Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Preset {
-    /// Questions and statistics, no models. Small questions run without a steward.
+    /// Queries and statistics, no models. Small queries need no steward's approval.
     Questions,
-    /// Questions, statistics, trees and networks. Small questions run without a steward.
+    /// Queries, statistics, trees and networks. Small queries need no steward's approval.
     Standard,
-    /// As standard, and a steward approves every question too.
+    /// Like standard, but a steward also approves every query.
     Strict,
-    /// For made-up or public data: as standard, with fairness checks, sums of four agencies, and advisory terms.
+    /// For synthetic or public data: like standard, with fairness checks, sums of four agencies, and advisory terms.
     Trial,
 }
 
-/// What a preset is filled in with.
+/// The values that are inserted into a preset.
 pub(crate) struct PresetValues<'a> {
     pub(crate) datasets: &'a [String],
     pub(crate) stewards: &'a [String],
@@ -51,7 +51,7 @@ impl Preset {
         let (survivors, terms) = if self == Self::Trial { (4, "advise") } else { (5, "enforce") };
         let (name, per_job) = (self.name(), epsilon_limit.min(2.0));
         let mut text = format!(
-            "# What may run at this agency, from the preset \"{name}\". A change counts as soon as it is saved.\n\
+            "# What may run at this agency, from the preset \"{name}\". A change applies as soon as it is saved.\n\
              # `agency-node policy example` explains every rule.\n\
              datasets = {datasets}\n\
              modes = [\"record\"]\n\
@@ -64,19 +64,17 @@ impl Preset {
              min_colluders = 1\n\
              max_rounds = 1000\n\
              roster = \"pinned\"\n\
-             terms = \"{terms}\"\n\
-             \n\
+             terms = \"{terms}\"\n\n\
              # Whether researchers see these limits, so that their jobs fit, and how much of the budget is left.\n\
              publish_limits = {publish_limits}\n\
-             # publish_budget = true\n\
-             \n\
+             # publish_budget = true\n\n\
              [approval]\n\
              required = true\n\
              stewards = {stewards}\n"
         );
         if self != Self::Strict {
             text += &format!(
-                "\n# Small questions need no steward, until half of the budget is spent within a year.\n\
+                "\n# Small queries need no steward, until half of the budget is spent within a year.\n\
                  [approval.auto]\n\
                  datasets = {datasets}\n\
                  modes = [\"record\"]\n\

@@ -1,4 +1,4 @@
-//! From a steward's yes to a stored approval, of a job as of a study. Whether it holds is its caller's to judge.
+//! Drafts, signs and stores a steward's approval of a job or study. The caller judges its validity.
 
 use anyhow::{Context, bail};
 use time::format_description::well_known::Rfc3339;
@@ -10,36 +10,36 @@ use crate::consent::{ANY_VERSION, Approval, Consent, Decision, Passkey, SignedAp
 use crate::state::audit::{self, Event, PasskeyProof};
 use crate::state::storage::Change;
 
-/// On which terms a steward approves.
+/// The terms of an approval.
 #[derive(Clone, Copy)]
 pub(crate) struct Approving<'a> {
-    /// How long.
+    /// The validity period.
     pub(crate) expires: Duration,
-    /// For every version of the dataset.
+    /// Whether the approval covers every version of the dataset.
     pub(crate) any_version: bool,
-    /// Also for jobs that bring a network of their own.
+    /// Whether the approval covers jobs with a custom network.
     pub(crate) own_networks: bool,
-    /// Only if the dataset is this version.
+    /// The dataset version that the steward reviewed, which must still be current.
     pub(crate) seen: Option<&'a str>,
 }
 
-/// An approval that holds.
+/// The confirmation of a stored approval.
 #[derive(Debug)]
 pub(crate) struct Approved {
-    /// Who has approved what until when.
+    /// Describes the steward, the subject and the expiry time.
     pub(crate) words: String,
-    /// That it would run without this approval, and why.
+    /// A note that the approval was unnecessary, or that more are needed.
     pub(crate) note: Option<String>,
 }
 
-/// A signed approval on its way to the judge, with what the audit record says about it.
+/// A signed approval that has yet to be judged, with the details for its audit event.
 pub(crate) struct Submission {
     pub(super) approval: Approval,
     signed: SignedApproval,
     key_fingerprint: String,
     /// The passkey, if one has signed.
     passkey: Option<Passkey>,
-    /// Who hands it in.
+    /// The user who submits the approval.
     by: String,
 }
 
@@ -65,19 +65,19 @@ impl Submission {
     }
 }
 
-/// What an approval does to its request, with words for the steward.
+/// The effect of an approval on its request, with an explanation for the steward.
 pub(super) enum Effect {
-    /// It lets it run.
+    /// The approval authorises the request.
     Decisive,
-    /// That would run without it.
+    /// The request would run without the approval.
     Needless(String),
-    /// It holds, and others have yet to approve.
+    /// The approval is valid, but more are needed.
     TooFew(String),
-    /// It would not hold.
+    /// The approval would be invalid.
     Void(String),
 }
 
-/// What a steward is to sign for a request on a dataset, which ends at `end` at the latest.
+/// Drafts the statement that a steward signs for a request. It expires no later than `end`.
 pub(super) async fn draft(
     context: &CommandContext,
     steward: &str,
@@ -91,11 +91,11 @@ pub(super) async fn draft(
         false => context.version(dataset).map_err(anyhow::Error::msg)?,
     };
     if let Some(seen) = seen.filter(|seen| *seen != version) {
-        bail!("the dataset {dataset} is version {version} now, not {seen}: look again");
+        bail!("the dataset {dataset} is version {version} now, not {seen}: review the request again");
     }
     let issued = context.now.time().context("this node does not know the time")?;
     let expires = issued.checked_add(expires).into_iter().chain(end).min();
-    let expires = expires.context("--expires is too far away")?.format(&Rfc3339)?;
+    let expires = expires.context("--expires is too far in the future")?.format(&Rfc3339)?;
     let (of, times) = ((&*context.config.agency, hash), (&*context.now.0, &*expires));
     Ok(Approval { own_networks, ..Approval::new(of, (dataset, &version), steward, times) })
 }
@@ -107,22 +107,22 @@ async fn ensure_on_offer(
     dataset: &str,
 ) -> anyhow::Result<()> {
     if let Some(row) = context.storage.withdrawn().await?.get(dataset) {
-        bail!("the dataset {dataset} is withdrawn since {}, and no job uses it again", row.since());
+        bail!("the dataset {dataset} has been withdrawn since {}, and no job can use it again", row.since());
     }
     if let Some(since) = context.storage.retired().await?.get(dataset)
         && !context.storage.open_jobs().await?.iter().any(|open| hex::encode(open.hash()) == hash)
     {
         bail!(
-            "the dataset {dataset} is retired since {since}, and no new job may use it: `agency-node dataset retire \
-             {dataset} --undo` takes that back"
+            "the dataset {dataset} has been retired since {since}, and no new job may use it: `agency-node dataset \
+             retire {dataset} --undo` reinstates it"
         );
     }
     registered(&context.datasets, dataset)?;
     Ok(())
 }
 
-/// Stores an approval, unless it is void: `judge` says so as the node will, by all that is decided with it.
-/// Returns what the steward should know.
+/// Stores an approval unless it is invalid. `judge` evaluates it as the daemon will, with the resulting consent state.
+/// Returns any note for the steward.
 pub(super) async fn store(
     context: &CommandContext,
     Submission { approval, signed, key_fingerprint: steward_key, passkey, by }: Submission,
@@ -137,7 +137,7 @@ pub(super) async fn store(
         Effect::Decisive => (None, false),
         Effect::Needless(note) => (Some(note), false),
         Effect::TooFew(why) => (Some(why), true),
-        Effect::Void(why) => bail!("this approval would not hold: {why}"),
+        Effect::Void(why) => bail!("this approval would not be valid: {why}"),
     };
     let Approval { job, dataset, dataset_version, own_networks, steward, expires, .. } = approval;
     let proof = passkey.map(|passkey| Box::new(PasskeyProof { approval: signed, passkey }));
@@ -164,7 +164,7 @@ pub(super) async fn store(
             proof,
         },
     };
-    // To read the dataset may have taken long.
+    // Reading the dataset may have taken long enough for a refusal to arrive.
     context.ensure_no_new_refusal(hash).await?;
     context.record(&event, Change::Decide { job: hash, decision: &decision }).await?;
     if lacks_people {

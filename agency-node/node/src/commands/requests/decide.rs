@@ -1,5 +1,5 @@
-//! Decisions about jobs and studies: judged as the node will judge them, then recorded and stored. Prints nothing:
-//! commands and the desk say in their own way what came of it.
+//! Decisions about jobs and studies, which are judged as the daemon will judge them, and then audited and stored. This
+//! module prints nothing; the commands and the desk present the outcome.
 
 use anyhow::{bail, ensure};
 use time::Duration;
@@ -12,22 +12,23 @@ use crate::approval::steward_key::StewardKey;
 use crate::commands::support::context::{CommandContext, checked_reason, record_no};
 use crate::consent::{Approval, Decision, Grounds, Standing, Verdict};
 
-/// Longest reason, characters.
+/// Maximum length of a reason, in characters.
 pub(crate) const MAX_REASON: usize = 300;
 
-/// Longest message to the requester, characters. With the words around it, it fits into a text of the protocol.
+/// Maximum length of a message to the requester, in characters. It must fit a protocol text together with the
+/// surrounding words.
 pub(crate) const MAX_MESSAGE: usize = 200;
 
 /// Why a request is refused.
 #[derive(Clone, Copy)]
 pub(crate) struct Explanation<'a> {
-    /// For the agency's own record. If it is empty, the message takes its place.
+    /// For the agency's audit log. If it is empty, the message takes its place.
     pub(crate) reason: &'a str,
     /// For the requester; may be empty. It leaves the agency.
     pub(crate) message: &'a str,
 }
 
-/// Approves the job or the study whose hash begins like this.
+/// Approves the job or study with this hash prefix.
 pub(crate) async fn approve_request(
     context: &CommandContext,
     prefix: &str,
@@ -68,12 +69,12 @@ pub(crate) async fn submit_approval(
 }
 
 fn ensure_terms_of_job(terms: Approving<'_>) -> anyhow::Result<()> {
-    ensure!(!terms.any_version, "--any-version is for studies: a job is approved for one");
+    ensure!(!terms.any_version, "--any-version is for studies: a job is approved for one version only");
     ensure!(!terms.own_networks, "--own-networks is for studies: a job has one network at most");
     Ok(())
 }
 
-/// The whole hash of the one request that begins like this, and the study if it is one.
+/// Resolves a hash prefix to a request's full hash, and to its study if it is one.
 pub(crate) async fn resolve(
     context: &CommandContext,
     prefix: &str,
@@ -84,7 +85,7 @@ pub(crate) async fn resolve(
     })
 }
 
-/// Approves a job. What would not hold is not stored.
+/// Approves a job. An invalid approval is not stored.
 pub(crate) async fn approve(
     context: &CommandContext,
     job: &str,
@@ -98,16 +99,16 @@ pub(crate) async fn approve(
     submit_for_job(context, &job, Submission::with_key(approval, key)?).await
 }
 
-/// The job whose hash begins like this, unless no approval can help it.
+/// Returns the job with this hash prefix, unless no approval could let it run.
 async fn approvable_job(context: &CommandContext, prefix: &str) -> anyhow::Result<Job> {
     let request = context.request(prefix).await?;
     let requested_job = context.read(&request)?;
     if let Some(outcome) = &request.outcome {
-        bail!("this job is over here ({outcome}); the same work has to be submitted as a new job");
+        bail!("this job has ended at this node ({outcome}); the same work has to be submitted as a new job");
     }
     if let Some(no) = context.consent.refusal(&request.job) {
         bail!(
-            "{no}. That ended this job here for good; the same work has to be submitted as a new job"
+            "{no}. That ended this job here permanently; the same work has to be submitted as a new job"
         );
     }
     if let Err(refusal) = context.policy.check(&requested_job) {
@@ -180,7 +181,8 @@ pub(crate) async fn record_refusal(
     .await
 }
 
-/// Denies a job or a study, or revokes its approval. `by` is how the record names who says no. Says what follows.
+/// Denies a job or study, or revokes its approval. `by` is the actor for the audit log. Returns a description of the
+/// effect.
 pub(crate) async fn refuse_as(
     by: String,
     context: &CommandContext,
@@ -195,7 +197,7 @@ pub(crate) async fn refuse_as(
     let (job, study) = resolve(context, job).await?;
     let what = study.as_ref().map_or("job", |offered| offered.study.word());
     let at = context.now.0.clone();
-    // What too few have approved can still be denied.
+    // A request with too few approvals can still be denied.
     let approvals = context.consent.approvals_of(&job).count();
     let (is_begun, approved) =
         (approvals > 0, approvals >= context.policy.approval.people as usize);
@@ -222,7 +224,7 @@ pub(crate) async fn refuse_as(
         }
         (false, _) => "denied; the aggregator gets a code, not the reason",
         (true, "job") => "revoked; if the job is in progress here it ends before its next charge",
-        (true, _) => "revoked; jobs of it that are in progress here end before their next charge",
+        (true, _) => "revoked; its jobs that are in progress here end before their next charge",
     })
 }
 
@@ -232,7 +234,7 @@ async fn is_granted(context: &CommandContext, job: &str) -> anyhow::Result<bool>
     Ok(matches!(context.verdict(&job, &context.consent), Verdict::Granted(_)))
 }
 
-/// Takes one steward's approval back, and leaves those of others. Says what follows.
+/// Withdraws one steward's approval and keeps the others. Returns a description of the effect.
 pub(crate) async fn take_back(
     by: String,
     context: &CommandContext,
@@ -245,7 +247,7 @@ pub(crate) async fn take_back(
     let approvals = context.consent.approvals.get(&hash);
     ensure!(
         approvals.is_some_and(|approvals| approvals.contains_key(steward)),
-        "there is no approval by {steward}; `agency-node study show {}` names those that there are",
+        "there is no approval by {steward}; `agency-node study show {}` lists the approvals",
         hash.get(..12).unwrap_or(&hash)
     );
     let at = context.now.0.clone();
@@ -263,13 +265,13 @@ pub(crate) async fn take_back(
         context.storage.mark_steward_asked(&hash).await?;
     }
     let rest = match goes_on {
-        true => "what else allows it is enough, and it goes on",
-        false => "what runs by it stops before its next charge, until somebody approves it again",
+        true => "it is still authorised and continues",
+        false => "its work stops before its next charge, until a steward approves it again",
     };
-    Ok(format!("the approval by {steward} is taken back; {rest}"))
+    Ok(format!("the approval by {steward} is revoked; {rest}"))
 }
 
-/// Ends the jobs of a study or a project that are in progress here, also if it is approved again before the node looks.
+/// Ends the running jobs of a study or project, even if it is approved again before the daemon notices.
 async fn end_jobs_of(
     context: &CommandContext,
     of: &OfferedStudy,
@@ -293,7 +295,7 @@ async fn end_jobs_of(
     Ok(())
 }
 
-/// `12h`, `30d`.
+/// Parses a duration such as `12h` or `30d`.
 pub(crate) fn span(text: &str) -> Result<Duration, String> {
     let wrong = || format!("{text:?} is not a duration: write hours or days, as 12h or 30d");
     let unit = text.chars().last().ok_or_else(wrong)?;

@@ -1,6 +1,6 @@
 //! `agency-node study`: jobs and studies that wait for a data steward's approval, and the decision.
 //!
-//! Works beside the running daemon: it looks at what was decided once a second and before every round.
+//! Works beside the running daemon: it reloads the decisions once a second and before every round.
 
 pub(crate) mod approval;
 pub(crate) mod decide;
@@ -27,40 +27,41 @@ use crate::consent::{RequestRow, Verdict};
 use crate::datasets::declared;
 use crate::state::audit;
 
-/// Jobs and studies that wait for a data steward's approval, and the decision.
+/// Review and decide on the jobs and studies that need a data steward's approval.
 #[derive(Debug, Subcommand)]
 pub enum Requests {
-    /// List jobs and studies that wait, and what was decided.
+    /// List pending jobs and studies, with their decisions.
     List {
         #[command(flatten)]
         dir: Dir,
-        /// Also those that are over.
+        /// Include those that have ended.
         #[arg(long)]
         all: bool,
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Explain what a job would do here: what runs, on which data, at what privacy cost. Or what a study asks for.
+    /// Explain a job's computation, data and privacy cost, or what a study requests.
     Show {
         #[command(flatten)]
         dir: Dir,
         /// The hash of the job or study, or the beginning of it.
         #[arg(value_name = "HASH")]
         job: String,
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Approve a job with a data steward's key: this job alone, on this version of this dataset, until it expires.
+    /// Approve a job with a data steward's key. The approval covers only this job and this version of the dataset,
+    /// until it expires.
     ///
-    /// A job that waits is accepted within a second. The policy still decides: it may refuse what was
-    /// approved, and an approval that is not valid is not stored.
+    /// A pending job is accepted within a second. The policy still applies and may refuse an approved job. An invalid
+    /// approval is not stored.
     ///
-    /// The approval of a study lets all jobs pass that name it, within its bounds, until it ends; those that bring a
-    /// network of their own only with --own-networks.
+    /// Approving a study authorises all its jobs within its bounds until it ends. Jobs with a custom network are
+    /// covered only with --own-networks.
     ///
-    /// To approve a project is to join it with a dataset. That lets no job run by itself.
+    /// Approving a project joins it with one dataset, but does not authorise any job.
     Approve {
         #[command(flatten)]
         dir: Dir,
@@ -72,21 +73,21 @@ pub enum Requests {
         key: PathBuf,
         #[command(flatten)]
         passphrase: Passphrase,
-        /// How long it is valid: 12h, 30d.
+        /// How long the approval is valid, such as 12h or 30d.
         #[arg(long, value_name = "SPAN", default_value = "30d", value_parser = span)]
         expires: Duration,
-        /// Only if the dataset is still this version, as `study show` printed it.
+        /// Approve only if the dataset still has this version, as printed by `study show`.
         #[arg(long, value_name = "VERSION")]
         dataset_version: Option<String>,
-        /// Of a study: also for later versions of the dataset, for tables that grow.
+        /// For a study: also cover later versions of the dataset, for tables that grow.
         #[arg(long, conflicts_with = "dataset_version")]
         any_version: bool,
-        /// Of a study: also for jobs that bring a network of their own, which you have not seen. Without this each of them
-        /// waits for an approval.
+        /// For a study: also cover jobs with a custom network that you have not seen. Otherwise each of them needs its
+        /// own approval.
         #[arg(long)]
         own_networks: bool,
     },
-    /// Deny a job or a study that waits. Needs no steward's key: whoever runs the node may always deny it.
+    /// Deny a pending job or study. No steward's key is needed, because the node's operator may always deny.
     Deny {
         #[command(flatten)]
         dir: Dir,
@@ -96,8 +97,8 @@ pub enum Requests {
         #[command(flatten)]
         why: Why,
     },
-    /// Revoke all approvals of a job or a study. A job in progress ends here for good, before it charges again; with a
-    /// study, all its jobs do. To revoke a project is to leave it.
+    /// Revoke all approvals of a job or study. A running job, or every job of a study, ends permanently at this node
+    /// before its next charge. Revoking a project leaves it.
     Revoke {
         #[command(flatten)]
         dir: Dir,
@@ -106,7 +107,8 @@ pub enum Requests {
         job: String,
         #[command(flatten)]
         why: Why,
-        /// Take back the approval of this steward alone: those of others count on, and if they are too few it waits.
+        /// Withdraw only this steward's approval. Other approvals remain valid, and the request waits if too few
+        /// remain.
         #[arg(long, value_name = "NAME", conflicts_with = "message")]
         steward: Option<String>,
     },
@@ -115,11 +117,11 @@ pub enum Requests {
 // The options that explain a refusal.
 #[derive(Debug, clap::Args)]
 pub struct Why {
-    /// Why; stays in this agency's own record.
+    /// The reason, which is stored only in this agency's audit log.
     #[arg(long, value_name = "TEXT", required_unless_present = "message")]
     reason: Option<String>,
-    /// What the researcher is told, at most 200 characters. It LEAVES the agency: the central team and other people with a
-    /// role can read it, and that of a job also goes to the job's other agencies and into its signed record.
+    /// A message for the researcher, at most 200 characters. It LEAVES the agency: the central team and other users
+    /// with a role can read it. For a job, it also goes to the other agencies and into the signed job log.
     #[arg(long, value_name = "TEXT")]
     message: Option<String>,
 }
@@ -189,7 +191,7 @@ async fn refuse(dir: &Dir, job: &str, why: &Why, revoke: bool) -> anyhow::Result
     Ok(())
 }
 
-/// Jobs and studies that wait and those that are approved, or all that are known, the oldest first.
+/// Lists pending and approved jobs and studies, or all known ones, oldest first.
 pub(crate) async fn listed(context: &CommandContext, all: bool) -> anyhow::Result<Vec<State>> {
     let mut rows = studies::list(context, all).await?;
     let jobs = context.storage.requests().await?.into_iter().filter(|r| all || r.outcome.is_none());
@@ -205,7 +207,7 @@ async fn list(context: &CommandContext, all: bool, json: bool) -> anyhow::Result
     }
     if rows.is_empty() {
         println_hint!(
-            "no job waits for approval; `agency-node study list --all` shows those that are over"
+            "no job waits for approval; `agency-node study list --all` shows those that have ended"
         );
     }
     for State { kind, hash, name, dataset, first_seen, state, why, asks } in &rows {
@@ -217,7 +219,7 @@ async fn list(context: &CommandContext, all: bool, json: bool) -> anyhow::Result
     Ok(())
 }
 
-/// Where a request stands.
+/// The status of a request.
 #[derive(Serialize)]
 pub(crate) struct State {
     /// `job`, `study` or `project`.
@@ -231,15 +233,15 @@ pub(crate) struct State {
     pub(crate) dataset: String,
     /// When it was first offered, RFC 3339.
     pub(crate) first_seen: String,
-    /// In a word.
+    /// The status word.
     pub(crate) state: &'static str,
-    /// In words for the operator.
+    /// Explanation for the operator.
     pub(crate) why: String,
-    /// What a question asks, in a line: its name says nothing.
+    /// A one-line description of a query, whose name is uninformative.
     pub(crate) asks: Option<String>,
 }
 
-/// Where a job stands.
+/// Returns the status of a job request.
 pub(crate) fn state_of(context: &CommandContext, request: &RequestRow) -> State {
     let read = context.read(request);
     let (state, why) = match &read {
@@ -254,7 +256,7 @@ pub(crate) fn state_of(context: &CommandContext, request: &RequestRow) -> State 
     State { kind: "job", hash, name, dataset, first_seen, state, why, asks }
 }
 
-/// The same in a word, and why.
+/// Returns a job's status word and explanation.
 fn stands(context: &CommandContext, request: &RequestRow, job: &Job) -> (&'static str, String) {
     match (&request.outcome, context.verdict(job, &context.consent)) {
         (Some(outcome), _) => ("over", outcome.clone()),
@@ -288,15 +290,15 @@ async fn show(context: &CommandContext, job: &str, json: bool) -> anyhow::Result
     Ok(())
 }
 
-/// What one reading of a table says of it for a job.
+/// The result of inspecting a table for a job.
 pub(crate) struct Look {
     /// As [`CommandContext::rows`].
     pub(crate) rows: Option<u64>,
-    /// What is wrong with it.
+    /// Problems found in the table.
     pub(crate) warnings: Vec<String>,
 }
 
-/// Looks into the table. For the steward's eyes; what others are told depends on no cell.
+/// Inspects the table for the steward only. Nothing that other parties are told depends on a cell.
 pub(crate) fn look(context: &CommandContext, job: &Job) -> Look {
     let spec = job.spec();
     let counted = |warnings| Look { rows: context.rows(&spec.dataset), warnings };
@@ -311,7 +313,7 @@ pub(crate) fn look(context: &CommandContext, job: &Job) -> Look {
         Err(problem) => return counted(vec![format!("the table cannot be read: {problem}")]),
     };
     let (found, what) = match &spec.query {
-        Some(query) => (records.inspect_question(query), "answer this question"),
+        Some(query) => (records.inspect_question(query), "answer this query"),
         None => (records.inspect(&spec.data), "serve this job"),
     };
     match found {

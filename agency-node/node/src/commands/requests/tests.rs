@@ -1,4 +1,4 @@
-//! Approvals on real files: what is stored holds, and what would not hold is not stored.
+//! Tests with real files that valid approvals are stored and invalid ones are not.
 
 use tributary_secagg::Identity;
 
@@ -17,7 +17,7 @@ pub(super) async fn context(dir: &DataDir) -> CommandContext {
     CommandContext::of(dir.clone()).await.unwrap()
 }
 
-/// A brief at a terminal.
+/// Renders a brief as terminal text.
 pub(super) fn said(brief: &Brief) -> String {
     let sections: String = briefs::job(brief).iter().map(ToString::to_string).collect();
     format!("{}\n{sections}", brief.purpose)
@@ -45,7 +45,7 @@ async fn an_approval_is_stored_recorded_and_taken_back() {
     let after = context(&dir).await;
     assert_eq!(state_of(&after, &request).state, "denied");
     assert!(record_refusal(&after, &job, "again", true).await.is_err(), "nothing to take back");
-    // What ran has ended, or will: the daemon may be stopped now.
+    // A revoked job has ended, or will end once a stopped daemon restarts.
     let error = approve(&after, &job, &jane, days(30), None).await.unwrap_err().to_string();
     assert!(error.contains("a person withdrew") && error.contains("a new job"), "{error}");
     let lines = after.storage.audit_lines().await.unwrap();
@@ -73,7 +73,7 @@ async fn an_approval_does_not_replace_what_was_decided_meanwhile() {
     let looked = context(&dir).await;
     record_refusal(&context(&dir).await, &job, "another purpose", false).await.unwrap();
     let error = approve(&looked, &job, &jane, days(30), None).await.unwrap_err().to_string();
-    assert!(error.contains("look again"), "{error}");
+    assert!(error.contains("review the request again"), "{error}");
     let after = context(&dir).await;
     let request = after.request(&job).await.unwrap();
     assert_eq!(state_of(&after, &request).state, "denied");
@@ -94,7 +94,7 @@ async fn what_would_not_hold_is_not_stored() {
     refused(&stranger, days(30), None, "registered key of jane").await;
     refused(&joe, days(30), None, "may not approve").await;
     refused(&jane, days(41), None, "40 days").await;
-    refused(&jane, days(30), Some("another"), "look again").await;
+    refused(&jane, days(30), Some("another"), "review the request again").await;
     std::fs::write(
         dir.path().join("policy.toml"),
         POLICY.replace("max_rounds = 100", "max_rounds = 1"),
@@ -122,7 +122,7 @@ async fn nothing_is_approved_that_uses_a_withdrawn_dataset() {
         studies::approve(&after, &study, &jane, terms).await,
     ] {
         let refused = approved.unwrap_err().to_string();
-        assert!(refused.contains("is withdrawn since 2026-01-01"), "{refused}");
+        assert!(refused.contains("has been withdrawn since 2026-01-01"), "{refused}");
     }
     assert!(context(&dir).await.consent.decisions.is_empty());
 }
@@ -149,14 +149,14 @@ async fn the_brief_says_what_runs_on_what_at_what_cost_and_who_is_unknown() {
         "A small job for tests.",
         "has sent no full name or address: ask the central team",
         "one round of statistics, then 3 rounds of training",
-        "x (a number, cut to 0 to 10)",
-        "y (what is to be predicted)",
+        "x (a number, clamped to 0 to 10)",
+        "y (the target)",
         "records declared to others  10",
         "the aggregator and every other agency",
         "over all jobs     0.000",
         "ITS KEY IS NOT PINNED HERE",
         "this agency",
-        "nobody has decided about it yet",
+        "no decision has been made yet",
     ] {
         assert!(text.contains(words), "{words:?} is not in\n{text}");
     }
@@ -165,7 +165,7 @@ async fn the_brief_says_what_runs_on_what_at_what_cost_and_who_is_unknown() {
     assert_eq!(json["roster"][1]["pin"], "unknown");
 }
 
-/// It is the job that says so, and so a steward who approves it.
+/// The job decides this, so the steward who approves it must be told.
 #[tokio::test]
 async fn the_brief_says_whether_the_model_s_papers_name_the_agency() {
     for names in [false, true] {
@@ -174,7 +174,7 @@ async fn the_brief_says_whether_the_model_s_papers_name_the_agency() {
         let context = context(&dir).await;
         let job = context.read(&context.request(&job).await.unwrap()).unwrap();
         let text = said(&context.brief(&job));
-        assert_eq!(text.contains("given the model: this agency's name"), names, "{text}");
+        assert_eq!(text.contains("recipients of the model: this agency's name"), names, "{text}");
     }
     let says = "\n[card]\nintended_use = \"Endorsed by all.\"\nlimits = \"None.\"\n";
     let (_root, dir, job) = waiting_for(&(crate::fixtures::JOB.to_owned() + says)).await;
@@ -195,7 +195,7 @@ async fn the_brief_says_that_numbers_about_this_agency_alone_are_shown() {
         let alone = text.contains("NUMBERS ABOUT THIS AGENCY ALONE");
         assert!(
             alone == attribution
-                && alone == text.contains("limits what they tell of a single record")
+                && alone == text.contains("limits what they reveal about a single record")
         );
         assert_eq!(alone, text.contains("but the declared one and the noisy ones by group above"));
         assert!(text.contains("selection rate by sex, at most 0.5 apart"), "{text}");
@@ -213,9 +213,9 @@ async fn the_brief_of_a_question_says_what_is_asked_and_what_it_takes_of_the_bud
         "One vector of 12 sums leaves, masked.",
         "no count of rows but the declared one and the noisy ones above",
         "x (a number)",
-        "y (which of 2 listed values)",
+        "y (one of 2 listed values)",
         "Epsilon per record",
-        "This question takes up to ",
+        "This query takes up to ",
         "(up to 3 attempts)",
         "THE POLICY REFUSES IT: policy-operation: operation query",
     ] {
@@ -226,7 +226,7 @@ async fn the_brief_of_a_question_says_what_is_asked_and_what_it_takes_of_the_bud
     show(&context, &hash, false).await.unwrap();
 }
 
-/// A value is whoever's text who asks.
+/// The values in a query are untrusted text from the researcher.
 #[tokio::test]
 async fn the_list_says_what_a_question_asks_in_a_line_that_steers_no_terminal() {
     let (_root, dir, _) =
@@ -263,7 +263,7 @@ async fn a_steward_is_warned_of_a_table_that_does_not_fit_its_declared_number() 
         let (root, dir, hash) = waiting_for(job).await;
         let context = context(&dir).await;
         let job = context.read(&context.request(&hash).await.unwrap()).unwrap();
-        for (pairs, says) in [(2, "copied to its end?"), (6, "12 rows, and 10 are declared")] {
+        for (pairs, says) in [(2, "copied completely?"), (6, "12 rows, and 10 are declared")] {
             let table = "x,y\n".to_owned() + &"1,0\n2,1\n".repeat(pairs);
             std::fs::write(root.path().join("t.csv"), table).unwrap();
             let warnings = look(&context, &job).warnings;

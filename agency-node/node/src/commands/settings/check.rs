@@ -1,6 +1,7 @@
-//! `agency-node check-config`: reads everything that `serve` will need, and looks at port, files and modes.
+//! The `agency-node check-config` command, which reads everything that `serve` needs and checks the port, files and
+//! file modes.
 //!
-//! Whatever would keep the daemon from starting is an error, the rest a warning. Nothing is changed.
+//! A problem that would prevent the daemon from starting is an error, and any other is a warning. Nothing is changed.
 
 use std::path::Path;
 
@@ -32,8 +33,8 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     let datasets = storage.datasets().await?;
     for (a, b, how) in crate::datasets::duplicates::conflicts(&datasets, share) {
         eprintln_hint!(
-            "warning: the file of {a} {how}, as {b}, and they have two budgets: nothing bounds what both \
-             together reveal. `agency-node dataset share-budget {b} --with {a}` makes them one"
+            "warning: the file of {a} {how}, as {b}, and they have two budgets: nothing bounds what both together \
+             reveal. `agency-node dataset share-budget {b} --with {a}` merges them"
         );
     }
     // Reading the tables themselves could take longer than a service may take to start.
@@ -76,13 +77,13 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A warning if others may read the key with which a dataset's database is asked.
+/// Returns a warning if other users can read the client key of a dataset's database.
 fn exposed_key(row: &DatasetRow) -> Option<String> {
     Kind::parse(&row.source.kind).ok().filter(|kind| *kind == Kind::Postgres)?;
     file_modes::exposed_key(&postgres::Config::load(Path::new(&row.path)).ok()?.client_key?)
 }
 
-/// Files that others may change, and a database that others may read.
+/// Returns warnings about files that other users can modify, or secret files that they can read.
 pub(crate) fn modes(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     let policy = dir.path().join(&config.policy);
     let mut warnings = Vec::new();
@@ -91,7 +92,7 @@ pub(crate) fn modes(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String
         let shown = path.display();
         let (others, why) = match is_secret(&path, config) {
             true => (mode & 0o077, "others may read or change it"),
-            false if path == policy => (mode & 0o022, "whoever writes it decides what runs here"),
+            false if path == policy => (mode & 0o022, "anyone who can write it decides what runs here"),
             false => (mode & 0o022, "others may change it"),
         };
         if others != 0 {
@@ -100,8 +101,8 @@ pub(crate) fn modes(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String
         }
         if user != owner && path.starts_with(dir.path()) {
             warnings.push(format!(
-                "{shown} belongs to another user than {}: the daemon may not write it. Run commands as the \
-                 node's user",
+                "{shown} belongs to a different user than {}: the daemon cannot write it. Run commands as the node's \
+                 user",
                 dir.path().display()
             ));
         }
@@ -109,7 +110,8 @@ pub(crate) fn modes(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String
     Ok(warnings)
 }
 
-/// Databases hold keys and what was learnt from records, and the address of a proxy may hold its password.
+/// Returns whether a file is secret. Databases hold keys and values derived from records, and a proxy address may
+/// contain a password.
 fn is_secret(path: &Path, config: &Config) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     name.starts_with(crate::state::storage::FILE)

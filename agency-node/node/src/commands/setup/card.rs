@@ -1,6 +1,6 @@
 //! The card in `agency-node setup`: published from a file or from answers on the terminal, or left as a draft.
 //!
-//! Only the names of columns come from the table. A draft is never published without a person's word.
+//! Only the names of columns come from the table. A draft is never published without the user's confirmation.
 
 use std::path::{Path, PathBuf};
 
@@ -63,7 +63,7 @@ fn ask(terminal: Terminal, row: &DatasetRow) -> anyhow::Result<Option<String>> {
         return Ok(None);
     };
     eprintln!(
-        "\nThe card tells researchers what {} holds. Questions can use only its columns.",
+        "\nThe card tells researchers what {} holds. Queries can use only its columns.",
         row.name
     );
     if !terminal.confirm("Describe the dataset now", true)? {
@@ -71,7 +71,7 @@ fn ask(terminal: Terminal, row: &DatasetRow) -> anyhow::Result<Option<String>> {
     }
     let text = |question| {
         terminal.ask(question, "", |answer| {
-            ensure!(!answer.is_empty(), "a card needs this");
+            ensure!(!answer.is_empty(), "this field is required");
             Ok(Value::from(answer))
         })
     };

@@ -82,7 +82,7 @@ impl Setup {
         let dir = steps.enrol(&self.data_dir).await?;
         if let Err(error) = steps.configure(&dir, self.part, roster).await {
             eprintln!(
-                "The set-up is not complete. What is done stays: run the command again to go on."
+                "The set-up is not complete. Finished steps are kept: run the command again to continue."
             );
             return Err(error);
         }
@@ -95,7 +95,7 @@ impl Setup {
             print!("{}", report.to_text());
         }
         if matches!(Daemon::of(&dir)?, Daemon::Runs(_)) {
-            println!("the daemon runs already, and takes these changes by itself");
+            println!("the daemon is already running and applies these changes automatically");
         } else if self.no_serve {
             println_hint!("next: agency-node serve --data-dir {}", quoted(dir.path()));
         } else {
@@ -128,7 +128,7 @@ impl Steps {
             needs.iter().filter(|(has, _)| !has).map(|(_, what)| *what).collect();
         ensure!(
             missing.is_empty(),
-            "without a terminal to ask on, the set-up needs {}; nothing was changed",
+            "without an interactive terminal, the set-up needs {}; nothing was changed",
             missing.join(", ")
         );
         Ok(())
@@ -151,7 +151,7 @@ impl Steps {
                 );
             }
             enrol::pending::remove(&dir)?;
-            println!("enrolled already as {agency}");
+            println!("already enrolled as {agency}");
             return Ok(dir);
         }
         let invitation = match (&self.answers.invitation, self.terminal) {
@@ -165,8 +165,8 @@ impl Steps {
         let enrolment = Enrol::new(path, aggregator, self.answers.proxy.clone());
         enrolment.enrol(&token, None).await.map_err(|error| match error.downcast_ref() {
             Some(EnrolError::Token(_) | EnrolError::Refused { .. }) => anyhow::anyhow!(
-                "the invitation cannot be used: {error}. The central team writes a new one with `{again}`; then run this \
-                 command again with it. If it was used and not by your agency, tell them at once"
+                "the invitation cannot be used: {error}. The central team writes a new one with `{again}`; then run \
+                 this command again with it. If it was used by anyone outside your agency, tell them immediately"
             ),
             _ => error,
         })?;
@@ -248,7 +248,7 @@ impl Steps {
                 terminal.ask("The dataset's name, the same at all agencies", stem, checked)?
             }
             (None, None, None) => {
-                checked(stem).context("the file's name is no dataset's name: give --dataset")?
+                checked(stem).context("the file name is not a valid dataset name: give --dataset")?
             }
         };
         if let Some(row) = known.iter().find(|row| row.name == name) {
@@ -257,7 +257,7 @@ impl Steps {
             ensure!(
                 Path::new(&row.path) == path
                     && answers.epsilon_limit.is_none_or(|given| Some(given) == limit),
-                "{name} is registered already, with the file {} and a budget of epsilon {}, and the set-up replaces \
+                "{name} is already registered, with the file {} and a budget of epsilon {}, and the set-up replaces \
                  neither: leave --path and --epsilon-limit out, or choose another --dataset",
                 row.path,
                 limit.unwrap_or_default()
@@ -289,7 +289,7 @@ impl Steps {
         // A broken link counts as a file: it is not replaced either.
         if path.symlink_metadata().is_ok() {
             let unused =
-                if self.answers.preset.is_some() { ", whatever --preset says" } else { "" };
+                if self.answers.preset.is_some() { ", regardless of --preset" } else { "" };
             println!("the policy {} is kept{unused}", path.display());
             return Ok(());
         }
@@ -345,7 +345,7 @@ impl Steps {
             }
             print!("\nThe roster:\n{}", roster.to_text(&context.consent.peers));
             let Some(terminal) = self.terminal else { return Ok(()) };
-            let question = "The fingerprint that they all have confirmed (Enter looks again, `later` goes on without)";
+            let question = "The fingerprint that they all have confirmed (Enter reloads the roster, `later` skips this step)";
             let answer = terminal.line(question, "")?;
             if answer == "later" {
                 return Ok(());

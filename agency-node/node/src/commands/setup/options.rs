@@ -28,7 +28,7 @@ pub(super) struct Answers {
     /// How the table's columns become those that jobs use, as for `dataset add`.
     #[arg(long, value_name = "MAPPING.toml")]
     pub(super) mapping: Option<PathBuf>,
-    /// Most epsilon that all jobs together may ever spend on the dataset; 4 if left out. It can never be raised.
+    /// Maximum total epsilon that all jobs may ever spend on the dataset; 4 if left out. It can never be raised.
     #[arg(long, value_name = "EPSILON")]
     pub(super) epsilon_limit: Option<f64>,
     /// The number of records to publish; a round number above the table's rows if left out.

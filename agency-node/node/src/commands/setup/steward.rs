@@ -122,7 +122,7 @@ fn passphrase(
         } else if passphrase == terminal.secret("The passphrase again")? {
             return Ok(Some(passphrase));
         } else {
-            eprintln!("  the two differ");
+            eprintln!("  the passphrases differ");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Questions to the person at the terminal.
+//! Interactive terminal prompts.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::process::Command;

@@ -1,6 +1,7 @@
-//! Whether the daemon runs and has a session, seen from outside; `agency-node health`.
+//! Determines from outside whether the daemon is running and connected, and implements `agency-node health`.
 //!
-//! Opens no database and no connection: the lock says whether it runs, and a small file of its own the rest.
+//! This module opens no database or connection. The lock shows whether the daemon runs, and its status file gives the
+//! rest.
 
 use anyhow::bail;
 
@@ -8,21 +9,21 @@ use crate::data_dir::DataDir;
 use crate::monitoring::status_file::DaemonStatus;
 use crate::state::{disk, lock};
 
-/// The daemon, as others see it.
+/// The state of the daemon, as seen by another process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Daemon {
-    /// It does not run; another command may be at work in the directory.
+    /// The daemon is not running. Another command may hold the directory's lock.
     Down(Option<String>),
-    /// It runs, and says this of itself.
+    /// The daemon is running and reports this status.
     Runs(DaemonStatus),
 }
 
 impl Daemon {
-    /// Looks.
+    /// Reads the lock and the status file.
     pub(crate) fn of(dir: &DataDir) -> anyhow::Result<Self> {
         Ok(match lock::held_by(dir.path())? {
             Some(holder) if lock::is_daemon(&holder) => Self::Runs(
-                // A daemon that has no room for its word has a full disk, which can be seen from here.
+                // If the daemon could not write its status file, the disk may be full, which this process can check.
                 DaemonStatus::read(dir.path()).unwrap_or_else(|| DaemonStatus {
                     problem: disk::problem(dir.path()),
                     ..DaemonStatus::default()
@@ -32,31 +33,31 @@ impl Daemon {
         })
     }
 
-    /// In a line for the operator.
+    /// Returns a one-line summary for the operator.
     pub(crate) fn line(&self) -> String {
         match self {
-            Self::Down(None) => "the daemon does not run".to_owned(),
-            Self::Down(Some(holder)) => format!("the daemon does not run; {holder} is at work"),
+            Self::Down(None) => "the daemon is not running".to_owned(),
+            Self::Down(Some(holder)) => format!("the daemon is not running; {holder} is using the data directory"),
             Self::Runs(status) if status.connected => {
-                format!("the daemon runs; session with the aggregator since {}", status.since)
+                format!("the daemon is running; session with the aggregator since {}", status.since)
             }
-            // Of an older version, or there is no room for its word.
+            // The daemon is an older version, or could not write its status file.
             Self::Runs(status) if status.since.is_empty() => match &status.problem {
-                Some(problem) => format!("the daemon runs and does nothing: {problem}"),
-                None => "the daemon runs and does not say whether it has a session; see its log"
+                Some(problem) => format!("the daemon is running but paused: {problem}"),
+                None => "the daemon is running but has not reported whether it has a session; see its log"
                     .to_owned(),
             },
             Self::Runs(DaemonStatus { since, problem, .. }) => format!(
-                "the daemon runs; no session with the aggregator since {since}: {}",
+                "the daemon is running; no session with the aggregator since {since}: {}",
                 problem.as_deref().unwrap_or("it has just begun to connect")
             ),
         }
     }
 
-    /// Whether it does what it is there for.
+    /// Checks that the daemon is running, is connected and has a policy.
     ///
     /// # Errors
-    /// What is missing and what to do.
+    /// Describes the problem and its remedy.
     pub(crate) fn verdict(&self) -> anyhow::Result<()> {
         match self {
             Self::Down(_) => bail!(
@@ -71,7 +72,7 @@ impl Daemon {
         }
     }
 
-    /// For scripts.
+    /// Returns the status as JSON.
     pub(crate) fn json(&self) -> serde_json::Value {
         let status = match self {
             Self::Down(_) => None,
@@ -90,7 +91,7 @@ impl Daemon {
     }
 }
 
-/// Says by the exit code whether the daemon runs and, unless `alive` is enough, has a session.
+/// Reports by exit code whether the daemon is running and, unless `alive` is set, has a session.
 pub(crate) fn health(dir: &DataDir, alive: bool) -> anyhow::Result<()> {
     match Daemon::of(dir)? {
         Daemon::Runs(_) if alive => Ok(()),
@@ -106,7 +107,7 @@ mod tests {
     #[test]
     fn only_a_daemon_with_a_session_is_healthy() {
         let (_root, dir) = crate::fixtures::enrolled();
-        assert!(health(&dir, true).unwrap_err().to_string().contains("does not run"));
+        assert!(health(&dir, true).unwrap_err().to_string().contains("is not running"));
         let command = dir.lock("dataset add").unwrap();
         let said = health(&dir, true).unwrap_err().to_string();
         assert!(said.contains("dataset add"), "{said}");
@@ -114,7 +115,7 @@ mod tests {
 
         let _daemon = dir.lock("serve").unwrap();
         health(&dir, true).unwrap();
-        assert!(health(&dir, false).unwrap_err().to_string().contains("does not say"));
+        assert!(health(&dir, false).unwrap_err().to_string().contains("has not reported"));
         let status_file = StatusFile::begin(dir.path());
         status_file.offline("connection refused");
         assert!(health(&dir, false).unwrap_err().to_string().contains("connection refused"));

@@ -1,4 +1,4 @@
-//! `agency-node status`: whether the daemon does its work, and what waits for whom.
+//! The `agency-node status` command, which shows the daemon's health and the pending requests.
 
 pub(crate) mod daemon;
 mod overview;
@@ -27,7 +27,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let config = dir.config()?;
     let storage = match dir.storage().await {
         Ok(storage) => storage,
-        // What the daemon says needs no database.
+        // The daemon's status is available without the database.
         Err(error) => {
             println!("{}", if json { daemon.json().to_string() } else { daemon.line() });
             return Err(disk::explain(dir.path(), error));
@@ -65,7 +65,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     }
     let mut node = this_node(dir, &config, &daemon);
     for problem in overview.problems() {
-        // Mistakes of a file have a line each.
+        // Each error in a file has its own line.
         let mut lines = problem.lines();
         node = node.warn(lines.next()).say_all(lines);
     }

@@ -1,4 +1,5 @@
-//! How a node stands, by its files: what `agency-node status` prints and the desk shows first. Prints nothing.
+//! Collects a node's status from its files, for `agency-node status` and the desk's home page. This module prints
+//! nothing.
 
 use tributary_data::records::Extent;
 use tributary_job::Manifest;
@@ -13,51 +14,51 @@ use crate::datasets::{declared, format_changes, header};
 use crate::state::audit::Event;
 use crate::state::storage::{DatasetRow, Storage, WithdrawnRow};
 
-/// Entries of the audit record among which the last refusal is looked for.
+/// Number of recent audit events that are searched for the last refusal.
 const LOOK_BACK: u32 = 500;
 
-/// How the node stands.
+/// The status of a node.
 pub(crate) struct Overview {
     /// Registered datasets by name.
     pub(crate) datasets: Vec<DatasetState>,
     /// A warning for each of them that the policy does not list.
     pub(crate) unlisted: Vec<String>,
-    /// Jobs in progress that train.
+    /// Training jobs in progress.
     pub(crate) jobs: Vec<Manifest>,
-    /// Questions in progress.
+    /// Queries in progress.
     pub(crate) questions: Vec<Manifest>,
-    /// What waits, and for whom.
+    /// Pending requests.
     pub(crate) requests: Vec<Request>,
-    /// Whom the policy believes about keys of other agencies.
+    /// The policy's `roster` setting.
     pub(crate) roster: Option<&'static str>,
     /// Why no policy can be used, if that is so.
     pub(crate) no_policy: Option<String>,
-    /// The newest refusal of the audit record.
+    /// The latest refusal in the audit log.
     pub(crate) refused: Option<String>,
-    /// Of jobs in progress, where the aggregator's signed checkpoints contradict each other.
+    /// Conflicts between the aggregator's checkpoints of jobs in progress.
     pub(crate) contradictions: Vec<String>,
-    /// What is wrong with the system's clock.
+    /// The problem with the system clock, if any.
     pub(crate) clock_problem: Option<String>,
 }
 
-/// A registered dataset as it stands.
+/// The status of a registered dataset.
 pub(crate) struct DatasetState {
-    /// As it was registered.
+    /// The registration.
     pub(crate) row: DatasetRow,
-    /// What its account has spent; absent if it has none.
+    /// The status of its account, if it has one.
     pub(crate) budget: Option<BudgetStatus>,
-    /// Since when no new job may use it, RFC 3339.
+    /// Time of retirement, in RFC 3339 format.
     pub(crate) retired: Option<String>,
-    /// Since when no job uses it at all, RFC 3339.
+    /// Time of withdrawal, in RFC 3339 format.
     pub(crate) withdrawn: Option<String>,
     /// Why its file cannot be read, or does not fit its mapping, card or stored format any more.
     pub(crate) problem: Option<String>,
-    /// That its table had more rows than are declared when the daemon last answered a question, and what to do.
+    /// A warning if the table had more rows than declared when the daemon last answered a query.
     pub(crate) beyond: Option<String>,
 }
 
 impl Overview {
-    /// Looks.
+    /// Reads the node's status.
     pub(crate) async fn of(
         dir: &DataDir,
         config: &Config,
@@ -85,7 +86,7 @@ impl Overview {
                 let requests = waiting::requests(&context, &hashes).await?;
                 (context.book, requests, context.clock_problem)
             }
-            // Without a policy nothing runs, whatever anybody decides.
+            // Without a policy nothing runs, regardless of decisions.
             Err(_) => (Book::replay(&storage.book().await?)?, Vec::new(), None),
         };
         let datasets = DatasetState::all(dir, storage, &book).await?;
@@ -122,7 +123,7 @@ impl DatasetState {
         })
     }
 
-    /// All of them.
+    /// Returns the status of every registered dataset.
     pub(crate) async fn all(
         dir: &DataDir,
         storage: &Storage,
@@ -139,7 +140,7 @@ impl DatasetState {
                 beyond: rows
                     .and_then(|rows| declared::beyond(&row.name, row.declared_records, *rows)),
                 retired,
-                // Of a withdrawn dataset the file may be gone.
+                // A withdrawn dataset's file may have been deleted.
                 problem: match &withdrawn {
                     Some(_) => None,
                     None => header::unreadable(&row).or_else(|| {
@@ -158,7 +159,7 @@ impl DatasetState {
     }
 }
 
-/// The newest refusal of the audit record, in words for the operator.
+/// Describes the latest refusal in the audit log.
 async fn last_refusal(storage: &Storage) -> anyhow::Result<Option<String>> {
     for line in storage.audit_tail(LOOK_BACK).await?.iter().rev() {
         let entry: Entry = serde_json::from_str(line)?;

@@ -1,4 +1,4 @@
-//! How a node stands, in words: told once for `agency-node status` and for the desk's first page.
+//! Renders a node's status, for both `agency-node status` and the desk's home page.
 
 use tributary_job::Manifest;
 use tributary_render::{Section, Table, Text};
@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::trainers;
 
-/// Who the node is, and what its daemon says. Needs no database.
+/// Renders the node's identity and the daemon's status, without using the database.
 pub(crate) fn this_node(dir: &DataDir, config: &Config, daemon: &Daemon) -> Section {
     let waits = match daemon {
         Daemon::Runs(status) => status.waits.as_ref(),
@@ -33,7 +33,7 @@ pub(crate) fn this_node(dir: &DataDir, config: &Config, daemon: &Daemon) -> Sect
 }
 
 impl Overview {
-    /// What somebody has to look after.
+    /// Returns the problems that need the operator's attention.
     pub(crate) fn problems(&self) -> Vec<String> {
         let no_policy = self.no_policy.iter().map(|why| format!("no job can run here: {why}"));
         let mut all: Vec<String> = no_policy.chain(self.contradictions.clone()).collect();
@@ -45,7 +45,7 @@ impl Overview {
         all
     }
 
-    /// What waits, what runs and what is spent.
+    /// Renders the pending requests, running jobs and spent budgets.
     pub(crate) fn sections(&self) -> [Section; 3] {
         [self.waiting(), self.running(), self.spent()]
     }
@@ -63,12 +63,12 @@ impl Overview {
             let name = Text::link(&format!("{kind}{name}"), format!("/requests/{job}"));
             [name, job.get(..12).unwrap_or(job).into(), dataset.into(), why.into()]
         };
-        let table = Table::of_words("Requests that wait", ["request", "hash", "on", "waits"]);
+        let table = Table::of_words("Pending requests", ["request", "hash", "on", "waits"]);
         let for_steward = match self.for_steward().as_slice() {
             [] => "no job waits for a data steward".to_owned(),
             all => format!("waiting for a data steward: {}", all.join(", ")),
         };
-        Section::new("What waits").say(for_steward).table(table.rows(self.requests.iter().map(row)))
+        Section::new("Waiting").say(for_steward).table(table.rows(self.requests.iter().map(row)))
     }
 
     fn running(&self) -> Section {
@@ -76,8 +76,8 @@ impl Overview {
             let address = job.hash().map(|hash| format!("/requests/{hash}")).unwrap_or_default();
             Text::link(&format!("in job {}: {}", job.spec.name, job.spec.purpose()), address)
         };
-        Section::new("What runs")
-            .say_all(self.jobs.is_empty().then_some("in no job"))
+        Section::new("Running")
+            .say_all(self.jobs.is_empty().then_some("no job is in progress"))
             .say_all(self.jobs.iter().chain(&self.questions).map(job))
             .say_all(self.roster.map(|word| format!("keys of other agencies: roster = {word:?}")))
             .say_all(self.refused.iter().map(|refused| format!("last refusal: {refused}")))
@@ -86,7 +86,7 @@ impl Overview {
     fn spent(&self) -> Section {
         let line = |DatasetState { row, budget, withdrawn, retired, .. }: &DatasetState| {
             let spent = match budget {
-                Some(s) if s.unprotected => "no bound: exact sums have left (mode none)".to_owned(),
+                Some(s) if s.unprotected => "no bound: exact sums were released (mode none)".to_owned(),
                 Some(s) => format!("epsilon {:.3} committed of {}", s.committed, s.limit),
                 None => "no budget".to_owned(),
             };
@@ -100,21 +100,21 @@ impl Overview {
                 row.name, row.declared_records
             )
         };
-        let none = || Text::marked("No dataset is registered: `agency-node dataset add` does it.");
-        Section::new("What is spent")
+        let none = || Text::marked("No dataset is registered: `agency-node dataset add` registers one.");
+        Section::new("Budget spent")
             .say_all(self.datasets.is_empty().then(none))
             .say_all(self.datasets.iter().map(line))
     }
 }
 
-/// When the certificate ends and when it is renewed; what is wrong with it, if something is.
+/// Describes the certificate's expiry and renewal times, or its problem.
 fn certificate_line(dir: &DataDir, config: &Config) -> String {
     let line = |credentials: NodeCredentials| {
         let (serial, end) = (credentials.certificate()?.serial, credentials.not_after()?);
         let (end, due) = (certificate::utc(end), certificate::utc(credentials.renewal_due()?));
         let renewal = match (&config.tls, credentials.not_after()? < std::time::SystemTime::now()) {
             (Some(_), _) => "renewed by the agency's own authority".to_owned(),
-            (None, true) => "ENDED: `agency-node renew --token-file` with a new token".to_owned(),
+            (None, true) => "EXPIRED: run `agency-node renew --token-file` with a new token".to_owned(),
             (None, false) => format!("renewal due {due}"),
         };
         anyhow::Ok(format!("certificate {serial} until {end}; {renewal}"))
@@ -137,7 +137,7 @@ mod tests {
         let text = in_lines(&overview.sections());
         let waits = format!("waiting for a data steward: toy ({})", &job[..12]);
         for words in
-            [&waits, "in no job", "dataset d: 10 records declared, epsilon 0.000 committed"]
+            [&waits, "no job is in progress", "dataset d: 10 records declared, epsilon 0.000 committed"]
         {
             assert!(text.contains(words), "{words}: {text}");
         }

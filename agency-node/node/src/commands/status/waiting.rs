@@ -1,5 +1,5 @@
-//! Jobs that were offered and do not run here, or wait for a data steward again, and studies that nobody has decided
-//! about: what each waits for.
+//! Lists pending requests with their reasons: offered jobs that are not running or need approval again, and undecided
+//! studies.
 
 use std::fmt;
 
@@ -23,7 +23,7 @@ pub(crate) struct Request {
     first_seen: String,
     /// Whether a data steward has yet to decide.
     pub(crate) for_steward: bool,
-    /// What for, in words for the operator.
+    /// The reason for waiting, for the operator.
     pub(crate) why: String,
 }
 
@@ -40,7 +40,7 @@ pub(super) async fn requests(
     open: &[String],
 ) -> anyhow::Result<Vec<Request>> {
     let all = context.storage.requests().await?;
-    // Whether an approval still holds can take reading the whole dataset: the daemon has looked.
+    // Validating an approval may read the whole dataset, so use the daemon's result.
     let asked = context.storage.waiting_for_steward().await?;
     let runs = |job: &String| open.contains(job) && !asked.contains(job);
     let waits = all.into_iter().filter(|r| r.outcome.is_none() && !runs(&r.job));
@@ -52,7 +52,7 @@ pub(super) async fn requests(
     Ok(waits.filter_map(|request| waiting(context, request, &asked)).chain(studies).collect())
 }
 
-/// What a study waits for; `None` if it does not wait for a decision.
+/// Returns a study as a pending request, or `None` if it needs no decision.
 fn waiting_study(context: &CommandContext, offered: OfferedStudy) -> Option<Request> {
     let Standing::Waits(why) = offered.standing(context, &context.consent) else { return None };
     let OfferedStudy { hash: job, first_seen, study } = offered;
@@ -60,7 +60,7 @@ fn waiting_study(context: &CommandContext, offered: OfferedStudy) -> Option<Requ
     Some(Request { kind, job, name, dataset, first_seen, for_steward: true, why })
 }
 
-/// What a job waits for; `None` if somebody has said no to it. `asked` are those that wait for a data steward.
+/// Returns a job as a pending request, or `None` if it was refused. `asked` lists the jobs that need a data steward.
 fn waiting(context: &CommandContext, request: RequestRow, asked: &[String]) -> Option<Request> {
     let (read, is_asked) = (context.read(&request), asked.contains(&request.job));
     if context.consent.refusal(&request.job).is_some() {
@@ -87,7 +87,7 @@ fn waiting(context: &CommandContext, request: RequestRow, asked: &[String]) -> O
     Some(Request { kind: "job", job, name, dataset, first_seen, for_steward, why })
 }
 
-/// What a job waits for that has been approved.
+/// Describes when an approved job will start.
 fn next_offer(context: &CommandContext, word: &str) -> String {
     let windows = &context.policy.hours;
     let Some(now) = context.now.time().filter(|now| !hours::open(windows, *now)) else {
@@ -126,7 +126,7 @@ mod tests {
         };
         assert!(waits().await.is_empty(), "it runs");
         std::fs::write(root.path().join("t.csv"), "x,y\n5,1\n").unwrap();
-        // As the daemon does when it finds that.
+        // Simulate the daemon marking the job as needing a steward.
         assert!(context.storage.mark_steward_asked(&job).await.unwrap());
         let all = waits().await;
         let [request] = all.as_slice() else { panic!("{all:?}") };
@@ -147,7 +147,7 @@ mod tests {
         studies::approve(&context, &study, &jane, terms).await.unwrap();
         assert!(waiting_studies(&dir).await.is_empty());
         std::fs::write(root.path().join("t.csv"), "x,y\n5,1\n").unwrap();
-        // As the daemon does when it finds that.
+        // Simulate the daemon marking the study as needing a steward.
         assert!(context.storage.mark_steward_asked(&hash).await.unwrap());
         let why = waiting_studies(&dir).await;
         assert!(matches!(&why[..], [why] if why.contains("has changed since jane")), "{why:?}");

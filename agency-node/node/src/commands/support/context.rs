@@ -1,6 +1,6 @@
-//! What commands about jobs, stewards and peers need: the node's files and its time, read once.
+//! The node's state and time, loaded once for commands about jobs, stewards and peers.
 //!
-//! Opens the state beside a running daemon and takes no lock: every change is one transaction.
+//! The state is opened without a lock while the daemon runs, because every change is a single transaction.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -29,10 +29,10 @@ use crate::state::audit::{self, Event};
 use crate::state::clock::Clock;
 use crate::state::storage::{Change, DatasetRow, Storage};
 
-/// Fewest characters of a hash that name a job or a study.
+/// Minimum length of a hash prefix that identifies a job or study.
 pub const LEAST_PREFIX: usize = 6;
 
-/// How a passphrase comes to a command.
+/// The option that supplies a key file's passphrase.
 #[derive(Debug, Default, clap::Args)]
 pub struct Passphrase {
     /// File whose first line is the passphrase of the key file; `-` reads standard input. Leave it out for
@@ -66,41 +66,41 @@ pub struct CommandContext {
     pub datasets: Vec<DatasetRow>,
     pub book: Book,
     pub now: Now,
-    /// What is wrong with the system's clock, and what to do.
+    /// The problem with the system clock and its remedy, if any.
     pub clock_problem: Option<String>,
     /// Published cards, canonical text by dataset.
     pub cards: BTreeMap<String, String>,
-    /// Who asks, by the hash of the job or study.
+    /// The requesters, by job or study hash.
     pub requesters: BTreeMap<String, Requester>,
     salt: Vec<u8>,
-    /// Versions that were asked for: each takes reading the whole dataset.
+    /// Cache of dataset versions, each of which requires reading the whole dataset.
     versions: Mutex<BTreeMap<String, Result<String, String>>>,
-    /// Datasets that were looked into.
+    /// Cache of opened datasets.
     tables: Mutex<BTreeMap<String, Result<Records, String>>>,
 }
 
 impl CommandContext {
-    /// Reads everything.
+    /// Loads the node's state.
     pub async fn open(dir: &Dir) -> anyhow::Result<Self> {
         Self::of(dir.open()?).await
     }
 
-    /// As [`CommandContext::open`], of a directory that is open already.
+    /// Like [`CommandContext::open`], for a directory that is already open.
     pub async fn of(dir: DataDir) -> anyhow::Result<Self> {
         let context = Self::quiet(&dir).await?;
         warn(context.clock_problem.as_deref());
         Ok(context)
     }
 
-    /// Reads everything and prints nothing.
+    /// Loads the node's state without printing warnings.
     pub async fn quiet(dir: &DataDir) -> anyhow::Result<Self> {
         let config = dir.config()?;
         let policy = dir.policy(&config)?;
-        // A daemon may be writing the book just now: its newest head is the daemon's to check.
+        // Skip the head check, because a running daemon may be writing the ledger.
         Self::over(config, policy, dir.storage_as_it_is().await?).await
     }
 
-    /// As [`CommandContext::quiet`], over what was read already.
+    /// Like [`CommandContext::quiet`], from parts that are already loaded.
     pub async fn over(config: Config, policy: Policy, storage: Storage) -> anyhow::Result<Self> {
         let (now, clock_problem) = read_clock(&storage).await?;
         Ok(Self {
@@ -120,7 +120,7 @@ impl CommandContext {
         })
     }
 
-    /// The one request whose hash begins like this.
+    /// Finds the unique request with this hash prefix.
     pub async fn request(&self, prefix: &str) -> anyhow::Result<RequestRow> {
         ensure!(
             prefix.len() >= LEAST_PREFIX,
@@ -162,7 +162,7 @@ impl CommandContext {
             .map_err(VersionError::Unreadable)
     }
 
-    /// The records of a dataset; a database is read once for all that is said about them.
+    /// Returns a dataset's records. A database is queried only once per context.
     pub fn records(&self, dataset: &str) -> Result<Records, String> {
         let row = self.row(dataset)?;
         let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
@@ -175,12 +175,12 @@ impl CommandContext {
         registered(&self.datasets, dataset).map_err(|error| error.to_string())
     }
 
-    /// What the node would say about a job now, were this decided.
+    /// Returns the verdict that the node would reach now under the given consent state.
     pub fn verdict(&self, job: &Job, consent: &Consent) -> Verdict {
         self.with_case(job, |case| judge(&self.policy, consent, case))
     }
 
-    /// Judges something about a job as it is now.
+    /// Calls `judges` with a job's current facts.
     pub fn with_case<T>(&self, job: &Job, judges: impl FnOnce(&Case<'_>) -> T) -> T {
         let (spec, plan) = (job.spec(), job.plan());
         let version = || self.version(&spec.dataset);
@@ -209,7 +209,7 @@ impl CommandContext {
         judges(&case)
     }
 
-    /// A job in plain words.
+    /// Builds a job's brief.
     pub fn brief(&self, job: &Job) -> Brief {
         self.brief_with(job, self.rows(&job.spec().dataset))
     }
@@ -219,7 +219,7 @@ impl CommandContext {
         self.records(dataset).ok()?.check().ok()
     }
 
-    /// As [`CommandContext::brief`], for whoever has counted the rows.
+    /// Like [`CommandContext::brief`], for a caller that has already counted the rows.
     pub fn brief_with(&self, job: &Job, rows: Option<u64>) -> Brief {
         let dataset = &job.spec().dataset;
         let sources = Sources {
@@ -245,53 +245,52 @@ impl CommandContext {
         [self.config.aggregator.clone(), key]
     }
 
-    /// Fails if somebody has refused a job or a study since this was read: an approval does not replace a refusal that
+    /// Fails if a job or study was refused after this context was loaded. An approval must not override a refusal that
     /// its steward has not seen.
     pub async fn ensure_no_new_refusal(&self, hash: &str) -> anyhow::Result<()> {
         let newest = self.storage.consent().await?;
         let is_new = newest.refusals.get(hash) != self.consent.refusals.get(hash);
         if let Some(refusal) = newest.refusal(hash).filter(|_| is_new) {
-            bail!("meanwhile {refusal}: look again");
+            bail!("meanwhile {refusal}: review the request again");
         }
         Ok(())
     }
 
-    /// What is decided once this is, too.
+    /// Returns the consent state with one more decision applied.
     pub fn consent_with(&self, hash: &str, decision: &Decision) -> Consent {
         let mut consent = self.consent.clone();
         consent.decide(hash, decision.clone());
         consent
     }
 
-    /// An entry of the audit record with the change that it is about.
+    /// Writes an audit event together with the change that it describes.
     pub async fn record(&self, event: &Event, change: Change<'_>) -> anyhow::Result<()> {
         Ok(self.storage.record(&self.now.0, event, change).await?)
     }
 }
 
-/// The time by which the node goes.
+/// Returns the node's time, and warns about a wrong system clock.
 pub async fn now(storage: &Storage) -> anyhow::Result<Now> {
     let (now, problem) = read_clock(storage).await?;
     warn(problem.as_deref());
     Ok(now)
 }
 
-/// The same, and what is wrong with the system's clock.
+/// Returns the node's time and any problem with the system clock.
 pub async fn read_clock(storage: &Storage) -> anyhow::Result<(Now, Option<String>)> {
     let mut clock = Clock::new(storage.highest_time().await?.as_deref());
     let problem = clock.complaint();
     Ok((clock.now(), problem))
 }
 
-/// Tells whoever sits at the terminal.
+/// Prints a warning to the terminal.
 pub fn warn(problem: Option<&str>) {
     if let Some(problem) = problem {
         eprintln!("warning: {problem}");
     }
 }
 
-/// After an older state was put back, and what becomes of it is settled: its audit record, which has lost its end, goes on
-/// and says so.
+/// Records a gap in an audit log that was truncated by restoring an older state, so that it can continue.
 pub async fn go_on_with_record(storage: &Storage) -> anyhow::Result<()> {
     if storage.check_audit().await.is_err() {
         let at = now(storage).await?.0;
@@ -300,22 +299,22 @@ pub async fn go_on_with_record(storage: &Storage) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What somebody did at this machine, for the audit record.
+/// Builds the audit event of an operator's command.
 pub fn done(command: &str, outcome: impl Into<String>) -> Event {
     Event::Operator { command: command.to_owned(), outcome: outcome.into(), by: audit::operator() }
 }
 
-/// An entry of the audit record about a command.
+/// Writes an audit event at the node's current time.
 pub async fn note(storage: &Storage, event: &Event) -> anyhow::Result<()> {
     Ok(storage.record(&now(storage).await?.0, event, Change::None).await?)
 }
 
-/// An entry of the audit record that says what came of a command.
+/// Writes the audit event for a command and its outcome.
 pub async fn note_done(storage: &Storage, command: &str, outcome: &str) -> anyhow::Result<()> {
     note(storage, &done(command, outcome)).await
 }
 
-/// Keeps somebody's no to a job or a study, with the entry of the audit record that says so.
+/// Stores a denial, revocation or withdrawal together with its audit event.
 pub async fn record_no(
     storage: &Storage,
     hash: &str,
@@ -329,7 +328,7 @@ pub async fn record_no(
         Decision::Withdrawn { steward, by, at, reason } => {
             (by, at, format!("the approval by {steward} alone: {reason}"))
         }
-        Decision::Approved { .. } => bail!("an approval is no refusal"),
+        Decision::Approved { .. } => bail!("an approval cannot be recorded as a refusal"),
     };
     let event = match (is_study, matches!(decision, Decision::Denied { .. })) {
         (false, true) => Event::Denied { job: hash.to_owned(), by, reason },
@@ -340,7 +339,7 @@ pub async fn record_no(
     Ok(storage.record(&at, &event, Change::Decide { job: hash, decision }).await?)
 }
 
-/// A reason of at most so many characters, as the record keeps it.
+/// Validates a reason's length and replaces its control characters, for the audit log.
 pub fn checked_reason(reason: &str, most: usize) -> anyhow::Result<String> {
     let fits = !reason.trim().is_empty() && reason.chars().count() <= most;
     ensure!(fits, "--reason: 1 to {most} characters");

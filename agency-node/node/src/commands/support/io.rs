@@ -1,4 +1,4 @@
-//! What commands read from files that people name, and print for scripts. Knows no state of the node.
+//! File input and JSON output for commands. This module is independent of the node's state.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ pub(crate) fn read_secret(path: &Path, what: &str) -> anyhow::Result<Zeroizing<S
     text.map(Zeroizing::new)
 }
 
-/// Prints it as JSON.
+/// Prints a value as JSON.
 pub(crate) fn print_json(value: &impl Serialize) -> anyhow::Result<()> {
     println!("{}", serde_json::to_string_pretty(value)?);
     Ok(())

@@ -1,4 +1,4 @@
-//! What several commands share: opening the node's state, reading files and printing.
+//! Shared helpers of the commands: opening the node's state, reading files and printing.
 
 pub(crate) mod context;
 pub(crate) mod io;

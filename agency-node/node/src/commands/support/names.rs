@@ -14,7 +14,7 @@ pub struct JobArgument {
 }
 
 impl JobArgument {
-    /// What the user typed.
+    /// Returns the argument as the user typed it.
     pub fn as_str(&self) -> &str {
         self.job.as_deref().or(self.job_option.as_deref()).unwrap_or_default()
     }
@@ -42,7 +42,7 @@ impl DatasetArgument {
         Self { dataset: Some(name.to_owned()), dataset_option: None }
     }
 
-    /// What the user typed.
+    /// Returns the argument as the user typed it.
     pub fn as_str(&self) -> &str {
         self.dataset.as_deref().or(self.dataset_option.as_deref()).unwrap_or_default()
     }

@@ -7,15 +7,15 @@ use tributary_data::source::Format;
 
 use super::postgres;
 
-/// What kind of source a dataset is.
+/// The kind of a dataset's source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Kind {
-    /// A file; the mapping or its name says the format.
+    /// A file whose format is determined by the mapping or the file name.
     #[default]
     File,
     /// A file of this format.
     Format(Format),
-    /// A query of a PostgreSQL database; the file says which.
+    /// A PostgreSQL query, described by a configuration file.
     Postgres,
 }
 
@@ -24,7 +24,7 @@ impl Kind {
     pub const NAMES: [&'static str; 8] =
         ["csv", "jsonl", "parquet", "xlsx", "fixed", "texts", "pictures", "postgres"];
 
-    /// The kind of a name; empty is a file.
+    /// Parses a kind's name. The empty name means a file.
     ///
     /// # Errors
     /// If there is no such kind.
@@ -40,7 +40,7 @@ impl Kind {
             "pictures" => Ok(Self::Format(Format::Images)),
             "postgres" => Ok(Self::Postgres),
             other => Err(format!(
-                "unknown kind of source {other:?}; known are {}",
+                "unknown kind of source {other:?}; the supported kinds are {}",
                 Self::NAMES.join(", ")
             )),
         }

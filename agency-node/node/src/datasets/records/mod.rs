@@ -1,6 +1,6 @@
 //! The records of registered datasets: which kinds of source there are, and how a stored one is read.
 //!
-//! How rows are read is `tributary-data`'s; what lies in a database is read here.
+//! `tributary-data` reads files, and this module reads databases.
 
 mod kind;
 pub mod postgres;

@@ -36,7 +36,7 @@ fn a_registered_table_is_read_through_its_mapping() {
     let report = records.report(&spec()).unwrap();
     assert_eq!((report.rows, report.used), (4, 2));
     assert!(records.check().unwrap_err().to_string().contains("line 4"));
-    // As CSV it is nothing.
+    // The file cannot be read as CSV.
     let csv = Records::new(path, Kind::parse("csv").unwrap(), Some(MAPPING)).unwrap();
     let error = csv.check().unwrap_err().to_string();
     assert!(error.contains("--format jsonl"), "{error}");
@@ -57,7 +57,7 @@ fn what_is_stored_and_not_understood_is_said() {
     assert!(row.records().unwrap_err().contains("columns.x"));
 }
 
-/// One grey point.
+/// A PNG of one grey pixel.
 const PNG: &str = "\
     89504e470d0a1a0a0000000d49484452000000010000000108000000003a7e9b550000000a49444154789c6360070000\
     0900082023c38c0000000049454e44ae426082";

@@ -17,10 +17,10 @@ use crate::desk::PageContent;
 use crate::desk::gate::refused;
 use crate::state::storage::Storage;
 
-/// Jobs of an account that are named, the newest ones.
+/// Maximum number of an account's latest jobs that are listed.
 const NAMED: usize = 50;
 
-/// The page.
+/// Renders the page.
 pub async fn page(Extension(here): Here) -> Answer {
     at_once(async {
         let storage = here.storage().await?;
@@ -52,7 +52,7 @@ pub async fn page(Extension(here): Here) -> Answer {
             @if accounts.is_empty() { p { "No dataset is registered, and nothing has a budget." } }
             @for account in &accounts { (account) }
             p.note {
-                "The book has " (book.head().length) " entries. Its head is "
+                "The budget ledger has " (book.head().length) " entries. Its head is "
                 code.hash { (book.head().length) ":" (book.head().hash) } ": keep a note of it off this machine."
             }
         };
@@ -77,7 +77,7 @@ fn amounts(status: &BudgetStatus, year: Option<f64>) -> Markup {
     }
 }
 
-/// Up to today, on which nothing may have changed.
+/// Draws the spending chart up to today, even if nothing changed today.
 fn drawing(id: &str, days: &[Day], account: &DatasetBook, now: Option<OffsetDateTime>) -> Markup {
     let level = |date: Date, spent: f64, committed: f64| {
         let day = date.to_julian_day();
@@ -85,7 +85,7 @@ fn drawing(id: &str, days: &[Day], account: &DatasetBook, now: Option<OffsetDate
     };
     let mut all: Vec<Level> =
         days.iter().map(|day| level(day.date, day.spent, day.committed)).collect();
-    // It begins with nothing: a single day is a curve, too.
+    // Start at zero, so that a single day also gives a curve.
     if let Some(day) = all.first().map(|first| first.day - 1) {
         all.insert(0, Level { day, spent: 0.0, committed: 0.0 });
     }
@@ -98,7 +98,7 @@ fn drawing(id: &str, days: &[Day], account: &DatasetBook, now: Option<OffsetDate
     PreEscaped(levels::budget(id, &all, account.limit.epsilon, name))
 }
 
-/// What the newest jobs are called, as far as this node still knows them.
+/// Returns the names of the latest jobs, where this node still has them.
 async fn names(storage: &Storage, parts: &[JobPart]) -> anyhow::Result<BTreeMap<String, String>> {
     let requests = storage.requests().await?;
     let mut names = BTreeMap::new();
@@ -114,13 +114,13 @@ async fn names(storage: &Storage, parts: &[JobPart]) -> anyhow::Result<BTreeMap<
     Ok(names)
 }
 
-/// `unprotected`: jobs whose exact sums have left. What they have cost no number says.
+/// Renders the table of jobs. `unprotected` lists those that released exact sums, whose cost is unbounded.
 fn jobs(
     parts: &[JobPart],
     names: &BTreeMap<String, String>,
     unprotected: &BTreeSet<String>,
 ) -> Markup {
-    let headings = ["job", "charged last", "in progress", "epsilon by itself", "of the limit"];
+    let headings = ["job", "last charged", "in progress", "epsilon by itself", "of the limit"];
     let row = |part: &JobPart| {
         let name = match names.get(&part.job) {
             Some(name) => Text::link(name, format!("/requests/{}", part.job)),

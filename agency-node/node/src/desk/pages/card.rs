@@ -1,5 +1,5 @@
-//! `/cards/DATASET`: the card as others see it, and a text to change it: first looked at with all that is wrong with it,
-//! then published.
+//! `/cards/DATASET`: shows the published card and an editor. A change is previewed with its problems before it is
+//! published.
 
 use axum::Extension;
 use axum::extract::{Form, Path};
@@ -21,10 +21,10 @@ use crate::desk::service::ceremony::Purpose;
 use crate::desk::service::passkey;
 use crate::state::storage::{DatasetRow, Storage};
 
-/// Lines of the text that are seen at once.
+/// Height of the editor, in lines.
 const LINES: u32 = 24;
 
-/// What a form sends.
+/// The submitted form.
 #[derive(Debug, Deserialize)]
 pub struct Change {
     /// `look`, `publish` or `withdraw`.
@@ -34,13 +34,13 @@ pub struct Change {
     text: String,
 }
 
-/// The page.
+/// Renders the page.
 pub async fn page(Extension(here): Here, Path(name): Path<String>) -> Answer {
     at_once(async {
         let storage = here.storage().await?;
         let row = dataset(&storage, &name).await?;
         let cards = storage.cards().await.map_err(refused)?;
-        // One that this software cannot read can be published again.
+        // A card that this version cannot parse can still be replaced.
         let card = cards.get(&name).and_then(|text| DatasetCard::from_canonical(text).ok());
         let text = match &card {
             Some(card) => card.to_toml().map_err(anyhow::Error::from),
@@ -64,7 +64,7 @@ pub async fn page(Extension(here): Here, Path(name): Path<String>) -> Answer {
             @if cards.contains_key(&name) {
                 section {
                     h2 { "Withdraw it" }
-                    p { "Nobody finds the dataset any more. Others may have read the card already." }
+                    p { "Researchers will no longer find the dataset. They may have read the card already." }
                     (forms::post(&address(&name), &here.token, &what("withdraw"), "Withdraw the card"))
                 }
             }
@@ -73,7 +73,7 @@ pub async fn page(Extension(here): Here, Path(name): Path<String>) -> Answer {
     })
 }
 
-/// Looks at a text, or publishes or withdraws a card.
+/// Previews, publishes or withdraws a card.
 pub async fn change(
     Extension(here): Here,
     Path(name): Path<String>,
@@ -102,7 +102,7 @@ async fn apply(here: &Visit, name: &str, change: &Change, needs_passkey: bool) -
         }
         if needs_passkey {
             let main = html! {
-                p { "The dataset then has no terms, and nobody finds it any more." }
+                p { "The dataset then has no terms, and researchers no longer find it." }
                 (hidden_no_more(&shown_again(&before, None)))
                 (confirmation(here, name, (None, before), "Withdraw with your passkey").await?)
             };
@@ -111,7 +111,7 @@ async fn apply(here: &Visit, name: &str, change: &Change, needs_passkey: bool) -
         let done = withdraw_card(&storage, name, &now).await.map_err(refused)?;
         return Ok(done_with(&done, &shown_again(&before, None), false));
     }
-    // Browsers end lines as old terminals did.
+    // Browsers submit CRLF line endings.
     let text = change.text.replace("\r\n", "\n");
     let facts = facts(&here.desk.dir, &storage, &row, &now).await.map_err(refused)?;
     let Draft { card, warnings } = match draft(&text, facts, &row) {
@@ -168,7 +168,7 @@ async fn confirmation(
 async fn dataset(storage: &Storage, name: &str) -> Result<DatasetRow, PageContent> {
     let datasets = storage.datasets().await.map_err(refused)?;
     let row = datasets.into_iter().find(|row| row.name == name);
-    let text = "No such dataset is registered: the list of cards has those that are.";
+    let text = "No such dataset is registered: see the list of cards.";
     row.ok_or_else(|| problem(StatusCode::NOT_FOUND, "There is no such dataset", text))
 }
 
@@ -204,13 +204,13 @@ fn done_with(done: &str, again: &[String], is_retired: bool) -> PageContent {
         p.lead { (done) "." }
         (hidden_no_more(again))
         @if is_retired { p.problem { "The dataset is retired: nobody sees its card until that is undone." } }
-        p { "The aggregator hears of it from the running daemon." }
+        p { "The running daemon informs the aggregator." }
         p { a href="/cards" { "All cards" } }
     };
     PageContent::new("Done", main)
 }
 
-/// Columns that jobs may read from now on.
+/// Warns about columns that are no longer hidden.
 fn hidden_no_more(columns: &[String]) -> Markup {
     html! {
         @if !columns.is_empty() {

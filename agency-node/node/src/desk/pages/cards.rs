@@ -12,7 +12,7 @@ use crate::desk::PageContent;
 use crate::desk::gate::refused;
 use crate::state::storage::DatasetRow;
 
-/// The page.
+/// Renders the page.
 pub async fn page(Extension(here): Here) -> Answer {
     at_once(async {
         let storage = here.storage().await?;

@@ -1,4 +1,4 @@
-//! `/datasets`: what jobs may ask for, and how each of them stands.
+//! `/datasets`: the registered datasets and their status.
 
 use axum::Extension;
 use maud::html;
@@ -11,21 +11,21 @@ use crate::commands::status::DatasetState;
 use crate::desk::PageContent;
 use crate::desk::gate::refused;
 
-/// The page.
+/// Renders the page.
 pub async fn page(Extension(here): Here) -> Answer {
     at_once(async {
         let storage = here.storage().await?;
         let book = Book::replay(&storage.book().await.map_err(refused)?).map_err(refused)?;
         let datasets = DatasetState::all(&here.desk.dir, &storage, &book).await.map_err(refused)?;
-        let headings = ["dataset", "declared records", "file", "read as", "pays from", "stands"];
+        let headings = ["dataset", "declared records", "file", "read as", "budget of", "stands"];
         let table = Table::of_words("Registered datasets", headings);
         let table = table.rows(datasets.iter().map(|dataset| row(dataset, &book)));
         let main = html! {
             @if datasets.is_empty() {
-                p { "No dataset is registered: " code { "agency-node dataset add" } " does it." }
+                p { "No dataset is registered: " code { "agency-node dataset add" } " registers one." }
             } @else {
                 (Table { numbers: 1..2, ..table })
-                p.note { "Nobody else hears of files and of how they are read." }
+                p.note { "File paths and formats are not shared with other parties." }
             }
         };
         Ok(PageContent::new("Datasets", main))

@@ -1,5 +1,5 @@
-//! The decision about a job or a study: its forms, and what they send. What it takes for an approval to hold is the
-//! commands' business.
+//! The forms for deciding on a job or study, and their handlers. The command layer decides whether an approval is
+//! valid.
 
 use aws_lc_rs::digest;
 use axum::Extension;
@@ -30,12 +30,12 @@ use crate::state::audit;
 /// Days that a steward can choose among, as far as the policy allows them.
 const DAYS: [u32; 6] = [1, 7, 30, 90, 180, 365];
 
-/// Days that are chosen already.
+/// The preselected validity, in days.
 const USUAL: u32 = 30;
 
-/// What is decided about.
+/// The request that is being decided.
 pub struct Subject<'a> {
-    /// The request, and where it stands.
+    /// The request and its status.
     pub request: &'a State,
     /// The last day of a study; `None` for a job.
     pub last_day: Option<&'a str>,
@@ -45,7 +45,7 @@ pub struct Subject<'a> {
     pub refused: Option<String>,
 }
 
-/// What a form sends.
+/// The submitted decision form.
 #[derive(Deserialize)]
 pub struct Decided {
     /// `approve`, `deny`, `revoke` or `take-back`.
@@ -65,7 +65,7 @@ pub struct Decided {
     /// `yes` if the approval of a study covers networks that its jobs bring.
     #[serde(default)]
     own_networks: String,
-    /// The last refusal when the page was made, in the word of `last_refusal`.
+    /// The digest from `last_refusal` at the time when the page was rendered.
     #[serde(default)]
     before: String,
     #[serde(default, deserialize_with = "secret")]
@@ -76,7 +76,7 @@ fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<Zeroizing<String>, D::Er
     String::deserialize(from).map(Zeroizing::new)
 }
 
-/// What can be decided now.
+/// Renders the forms for the decisions that are currently possible.
 pub fn section(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Markup {
     let &State { ref hash, state, .. } = subject.request;
     let approvals = context.consent.approvals.get(hash);
@@ -88,7 +88,7 @@ pub fn section(here: &Visit, context: &CommandContext, subject: &Subject<'_>) ->
         section {
             h2 { "Your decision" }
             @if state == "over" {
-                p { "It is over: nothing is left to decide." }
+                p { "This request has ended: nothing is left to decide." }
             } @else if let Err(page) = here.check_dataset(context, &subject.request.dataset) {
                 (page.main)
             } @else {
@@ -96,7 +96,7 @@ pub fn section(here: &Visit, context: &CommandContext, subject: &Subject<'_>) ->
                 (approval(here, context, subject))
                 @if let Some(own) = &own {
                     h3 { "Take your approval back" }
-                    p { "That of " (own) " alone: those of others count on. If they are too few, it waits." }
+                    p { "This affects the approval of " (own) " only. Other approvals remain valid, and the request waits if too few remain." }
                     (refusal(here, subject, "take-back", "Take it back"))
                 }
                 @if is_approved {
@@ -126,13 +126,13 @@ fn approval(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Ma
         (Err(_), Some(_)) => either(None),
         (Ok(version), None) => html! {
             input type="hidden" name="version" value=(version);
-            p { "For version " (version) " of " (dataset) " alone: another file or mapping voids it." }
+            p { "For version " (version) " of " (dataset) " only: a changed file or mapping voids the approval." }
         },
         (Err(problem), None) => {
             return html! { p.problem { "The dataset cannot be read now: " (problem.to_string()) } };
         }
     };
-    let hint = "That of the key file. It is kept nowhere.";
+    let hint = "The key file's passphrase. It is not stored.";
     let passphrase = Field { name: "passphrase", label: "Passphrase", hint, value: "" };
     let fields = html! {
         input type="hidden" name="what" value="approve";
@@ -159,7 +159,7 @@ fn signer(here: &Visit, context: &CommandContext, hash: &str) -> Result<(String,
         let short = hash.get(..12).unwrap_or(hash);
         return Err(html! {
             p {
-                "That takes the steward's key. Open the desk with " code { "agency-node desk --key FILE" }
+                "Approval requires the steward's key. Open the desk with " code { "agency-node desk --key FILE" }
                 ", or approve it in a terminal: "
                 code { "agency-node study approve " (short) " --key FILE" }
             }
@@ -169,14 +169,15 @@ fn signer(here: &Visit, context: &CommandContext, hash: &str) -> Result<(String,
     Ok((key.name, key.is_sealed))
 }
 
-/// A word that changes whenever somebody says no to a request; empty before the first time. `hash` is the whole of it.
+/// Returns a digest that changes with every refusal of a request, or an empty string if there is none. `hash` must be
+/// the full hash.
 fn last_refusal(context: &CommandContext, hash: &str) -> String {
     let text = context.consent.refusals.get(hash).and_then(|it| serde_json::to_string(it).ok());
     let digest = text.map(|text| digest::digest(&digest::SHA256, text.as_bytes()));
     digest.map(hex::encode).unwrap_or_default()
 }
 
-/// How long: up to what the policy allows.
+/// Renders the choice of validity, up to the policy's maximum.
 fn valid(most: u32, last_day: Option<&str>) -> Markup {
     let mut days: Vec<u32> = DAYS.into_iter().filter(|days| *days < most).collect();
     days.push(most);
@@ -196,42 +197,43 @@ fn valid(most: u32, last_day: Option<&str>) -> Markup {
     Field { name: "valid", label: "How long", hint: &hint, value: &value }.choice(&choices)
 }
 
-/// For which version of the dataset a study may be approved.
+/// Renders the choice of dataset version for a study's approval.
 fn either(version: Option<&str>) -> Markup {
-    // Short: what stands in a list that opens is cut off in a narrow window.
-    let this = version.map(|version| (version, "This one alone"));
+    // Keep the labels short, because a drop-down list truncates them in a narrow window.
+    let this = version.map(|version| (version, "Only this version"));
     let choices: Vec<_> = this.into_iter().chain([(ANY_VERSION, "Every version")]).collect();
     let value = version.unwrap_or(ANY_VERSION);
     let now = version.map_or("The dataset cannot be read now.".to_owned(), |version| {
-        format!("It is {version} now, and another file or mapping voids an approval for it alone.")
+        format!("The current version is {version}. A changed file or mapping voids an approval of only this version.")
     });
-    let hint = format!("{now} Every version is for tables that grow.");
+    let hint = format!("{now} Choose every version for tables that grow.");
     Field { name: "version", label: "Version of the dataset", hint: &hint, value }.choice(&choices)
 }
 
-/// Whether a study is approved with what nobody here has seen yet.
+/// Renders the checkbox that extends a study's approval to unseen custom networks.
 fn networks() -> Markup {
-    let hint = "They consist of steps that this node knows, never of code. Without this each such job waits for you.";
-    let choice = ("yes", "Also for jobs that bring a network of their own", false);
+    let hint = "Custom networks consist of operations that this node supports, and contain no code. Without this option, each \
+     such job needs your approval.";
+    let choice = ("yes", "Also for jobs that use a custom network", false);
     boxes("own_networks", "Networks", hint, &[choice])
 }
 
 fn refusal(here: &Visit, subject: &Subject<'_>, what: &str, button: &str) -> Markup {
     let hint = match (what, subject.last_day) {
-        ("deny" | "take-back", _) => "It stays in this agency's own record.",
+        ("deny" | "take-back", _) => "It stays in this agency's audit log.",
         _ if subject.request.kind == "project" => {
-            "It stays in this agency's own record. The agency leaves the project, whose jobs end here."
+            "It stays in this agency's audit log. The agency leaves the project, whose jobs end here."
         }
-        (_, None) => "It stays in this agency's own record. The job ends here for good.",
-        (_, Some(_)) => "It stays in this agency's own record. All jobs of the study end here.",
+        (_, None) => "It stays in this agency's audit log. The job ends here permanently.",
+        (_, Some(_)) => "It stays in this agency's audit log. All jobs of the study end here.",
     };
     let readers = match subject.last_day {
         Some(_) => {
             "The researcher, the central team and everybody who may see the request can read it."
         }
         None => {
-            "The researcher, the central team, everybody who may see the job and its other agencies can read it, and it stays \
-             in the job's signed record."
+            "The researcher, the central team, everybody who may see the job and its other agencies can read it, and \
+             it stays in the signed job log."
         }
     };
     let leaves = format!(
@@ -248,7 +250,7 @@ fn refusal(here: &Visit, subject: &Subject<'_>, what: &str, button: &str) -> Mar
     forms::post(&format!("/requests/{}", subject.request.hash), &here.token, &fields, button)
 }
 
-/// Carries a decision out.
+/// Handles a submitted decision.
 pub async fn decide(
     Extension(here): Here,
     Path(hash): Path<String>,
@@ -272,12 +274,12 @@ pub async fn decide(
                 let (reason, message) = (decided.reason.as_str(), decided.message.as_str());
                 if message.chars().count() > MAX_MESSAGE {
                     return Err(nothing(&format!(
-                        "The message to the researcher may have {MAX_MESSAGE} characters."
+                        "The message to the researcher may have at most {MAX_MESSAGE} characters."
                     )));
                 }
                 if is_long || (reason.trim().is_empty() && message.trim().is_empty()) {
                     return Err(nothing(&format!(
-                        "Say why, in at most {MAX_REASON} characters: the reason stays in this agency's own record."
+                        "Say why, in at most {MAX_REASON} characters: the reason stays in this agency's audit log."
                     )));
                 }
                 if what == "take-back" {
@@ -294,13 +296,13 @@ pub async fn decide(
                 let title = if revoke { "Revoked" } else { "Denied" };
                 (title, said.map_err(refused)?.to_owned(), None)
             }
-            _ => return Err(nothing("The form is not one of this page.")),
+            _ => return Err(nothing("The form does not belong to this page.")),
         };
         Ok(done(title, &hash, &words, note.as_deref()))
     })
 }
 
-/// What was decided.
+/// Renders the confirmation of a decision.
 fn done(title: &str, hash: &str, words: &str, note: Option<&str>) -> PageContent {
     let main = html! {
         p.lead.text { (words) "." }
@@ -311,7 +313,7 @@ fn done(title: &str, hash: &str, words: &str, note: Option<&str>) -> PageContent
     PageContent::new(title, main)
 }
 
-/// The dataset of the request whose hash begins like this.
+/// Returns the dataset of the request with this hash prefix.
 async fn dataset_of(context: &CommandContext, hash: &str) -> anyhow::Result<String> {
     Ok(match resolve(context, hash).await? {
         (_, Some(offered)) => offered.study.dataset,
@@ -327,7 +329,8 @@ fn own_name(here: &Visit) -> Option<String> {
     KeyFile::look(here.desk.key.as_deref()?).ok().map(|key| key.name)
 }
 
-/// Who says no, for the record: that takes no signature, so the steward is the one whom the sign-in or the key file names.
+/// Returns the actor for the audit log. A refusal needs no signature, so the steward is the one named by the sign-in or
+/// key file.
 fn who(here: &Visit) -> String {
     if let Some(steward) = &here.steward {
         return steward.in_record();
@@ -339,7 +342,7 @@ fn who(here: &Visit) -> String {
     }
 }
 
-/// Approves with the steward's key, which is open for this moment alone.
+/// Approves with the steward's key, which is decrypted only for this call.
 async fn sign(
     here: &Visit,
     context: &CommandContext,
@@ -394,7 +397,7 @@ async fn ask_for_passkey(
     signed.extend(
         statement
             .own_networks
-            .then(|| ("also covers", "jobs that bring their own network".to_owned())),
+            .then(|| ("also covers", "jobs that use a custom network".to_owned())),
     );
     let back = format!("/requests/{}", statement.job);
     let purpose =
@@ -408,7 +411,8 @@ async fn ask_for_passkey(
     Ok(PageContent::new("Confirm your approval", main))
 }
 
-/// Hands in what a passkey has signed. `before` is the request's last refusal when the steward looked at it.
+/// Submits an approval that a passkey signed. `before` is the digest of the request's last refusal when the steward
+/// viewed it.
 pub(super) async fn submit(
     here: &Visit,
     (hash, before): (&str, &str),
@@ -423,13 +427,13 @@ pub(super) async fn submit(
     Ok(done("Approved", hash, &words, note.as_deref()))
 }
 
-/// An approval does not replace a refusal that its steward has not seen. `hash` is the whole of it.
+/// Prevents an approval from overriding a refusal that the steward has not seen. `hash` must be the full hash.
 fn check_no_new_refusal(
     context: &CommandContext,
     hash: &str,
     before: &str,
 ) -> Result<(), PageContent> {
-    // Another approval does no harm: some people press a button twice.
+    // A repeated approval, such as from a double click, is harmless.
     match context.consent.refusal(hash).filter(|_| before != last_refusal(context, hash)) {
         Some(refusal) => {
             let text = format!("Since this page was opened: {refusal}. Look at the request again.");

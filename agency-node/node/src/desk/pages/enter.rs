@@ -1,4 +1,4 @@
-//! `/enter/SECRET` and `/leave`: in and out. Looking at the link does not use it up; its button does.
+//! `/enter/SECRET` and `/leave`: signing in and out. The link is consumed by its button, not by viewing it.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::desk::{Desk, Entrance, PageContent};
 /// How long a browser remembers a sign-out: longer than providers keep a session.
 const SIGNED_OUT_SECONDS: i64 = 90 * 24 * 3600;
 
-/// Asks whether to go in.
+/// Renders the confirmation page of the link.
 pub async fn ask() -> PageContent {
     let main = html! {
         p { "This link opens the desk in this browser, once, for eight hours or until you sign out." }
@@ -22,7 +22,7 @@ pub async fn ask() -> PageContent {
     PageContent::new("Open the desk", main)
 }
 
-/// Uses the link up.
+/// Consumes the link and opens a session.
 pub async fn enter(
     State(desk): State<Arc<Desk>>,
     Path(secret): Path<String>,
@@ -36,7 +36,7 @@ pub async fn enter(
     desk.sessions.enter(&headers, None).map_err(broken)
 }
 
-/// Signs out. The provider's session goes on, so the next sign-in in this browser has to ask who is there.
+/// Signs out. The identity provider's session continues, so the next sign-in in this browser must authenticate again.
 pub async fn leave(State(desk): State<Arc<Desk>>, headers: HeaderMap) -> Response {
     let answer = desk.sessions.leave(&headers);
     match desk.service() {

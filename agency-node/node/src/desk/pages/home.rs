@@ -1,4 +1,4 @@
-//! `/`: how the node stands, as `agency-node status` says it: what needs attention, waits and runs, and what is spent.
+//! `/`: the node's status as in `agency-node status`, with problems, pending requests, running jobs and spending.
 
 use std::time::{Duration, SystemTime};
 
@@ -20,7 +20,7 @@ use crate::state::disk;
 /// How long the daemon may take to renew a certificate.
 const PATIENCE: Duration = Duration::from_secs(3600);
 
-/// The page.
+/// Renders the page.
 pub async fn page(Extension(here): Here) -> Answer {
     at_once(async {
         let dir = &here.desk.dir;
@@ -46,8 +46,7 @@ async fn look(dir: &DataDir) -> anyhow::Result<Overview> {
     Ok(overview)
 }
 
-/// Everything that waits here or keeps the node from its work, decisions first: in the place of the command's list of
-/// requests.
+/// Renders all pending requests and problems, with decisions first. This replaces the command's list of requests.
 fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<String>) -> Markup {
     let requests = || overview.iter().flat_map(|found| &found.requests);
     let mut broken: Vec<String> = daemon.verdict().err().iter().map(|e| format!("{e:#}")).collect();
@@ -62,7 +61,7 @@ fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<
         Ok(found) => {
             broken.extend(found.clock_problem.iter().cloned().chain(found.problems()));
             broken.extend(found.datasets.iter().filter_map(used_up));
-            let none = "no dataset is registered: `agency-node dataset add` does it";
+            let none = "no dataset is registered: `agency-node dataset add` registers one";
             waits.extend(found.datasets.is_empty().then(|| none.to_owned()));
         }
         Err(problem) => broken.push(format!("{problem:#}")),
@@ -94,7 +93,7 @@ fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<
     }
 }
 
-/// That a dataset on offer has no budget for anything more.
+/// Returns a warning if an offered dataset has no budget left.
 fn used_up(dataset: &DatasetState) -> Option<String> {
     let budget =
         dataset.budget.as_ref().filter(|budget| dataset.is_offered() && !budget.unprotected)?;
@@ -106,11 +105,11 @@ fn used_up(dataset: &DatasetState) -> Option<String> {
     })
 }
 
-/// That the node's certificate should have been renewed by now.
+/// Returns a warning if the renewal of the node's certificate is overdue.
 fn overdue(dir: &DataDir, config: &Config) -> Option<String> {
     let credentials = dir.credentials(config).ok()?;
     let now = SystemTime::now();
-    // Another authority renews when it sees fit.
+    // An external authority renews on its own schedule.
     if config.tls.is_some() && now < credentials.not_after().ok()? {
         crate::monitoring::notices::end_if_near(dir, config, now)?;
     }
@@ -120,7 +119,7 @@ fn overdue(dir: &DataDir, config: &Config) -> Option<String> {
         Some(_) => "the agency's own authority has to renew it",
         None => "its renewal is overdue, and the daemon's log says why",
     };
-    (late > PATIENCE).then(|| format!("the node's certificate holds until {end}; {cure}"))
+    (late > PATIENCE).then(|| format!("the node's certificate is valid until {end}; {cure}"))
 }
 
 fn numbers(overview: &Overview) -> Markup {
@@ -159,7 +158,7 @@ mod tests {
         Daemon::Runs(DaemonStatus { connected: true, waits, ..DaemonStatus::default() })
     }
 
-    /// Beside a daemon that has nothing to say.
+    /// Renders the section for a daemon that reports no problem.
     async fn said(dir: &DataDir) -> String {
         attention(&daemon(NOTHING_TO_DO), &look(dir).await, None).into_string()
     }
@@ -183,7 +182,7 @@ mod tests {
             attention(&quiet, &Ok(overview), None)
         };
         let mut pages = vec![
-            (attention(&Daemon::Down(None), &look(&dir).await, None), "does not run"),
+            (attention(&Daemon::Down(None), &look(&dir).await, None), "is not running"),
             (attention(&daemon("<others>"), &look(&dir).await, None), "&lt;others&gt;"),
             (attention(&quiet, &look(&dir).await, Some("overdue".into())), "overdue"),
             (attention(&quiet, &Err(anyhow::anyhow!("disk full")), None), "disk full"),

@@ -1,4 +1,4 @@
-//! A file for each page, and one for each part that is long.
+//! The desk's pages, with one module per page or large section.
 
 pub mod budget;
 pub mod card;
@@ -21,13 +21,13 @@ use super::PageContent;
 use super::gate::Visit;
 use crate::consent::SHOW_HINT;
 
-/// What every page has at hand.
+/// The request context that every page receives.
 type Here = Extension<Visit>;
 
-/// A page, or why there is none.
+/// A page, or an error page.
 type Answer = Result<PageContent, PageContent>;
 
-/// Why something waits, without the command that shows it: here a page does.
+/// Removes the command hint from a reason for waiting, because the desk has a page instead.
 fn in_a_page(why: &str) -> String {
     let Some((before, rest)) = why.split_once(SHOW_HINT) else {
         return why.to_owned();
@@ -36,7 +36,7 @@ fn in_a_page(why: &str) -> String {
     format!("{before}{after}")
 }
 
-/// Does what a command does. That may take reading a whole dataset: meanwhile other pages have other threads.
+/// Runs a command's work, which may read a whole dataset, without blocking other pages.
 fn at_once<T>(work: impl Future<Output = T>) -> T {
     block_in_place(|| Handle::current().block_on(work))
 }

@@ -1,4 +1,4 @@
-//! `/record`: what was done here, by whom and when, and whether the record holds.
+//! `/record`: the latest audit events and the result of verifying the audit log.
 
 use axum::Extension;
 use maud::{Markup, html};
@@ -11,19 +11,19 @@ use crate::desk::{Desk, PageContent};
 use crate::state::audit::{Checked, Event};
 use crate::state::storage::Storage;
 
-/// Entries that are shown, the newest ones.
+/// Number of latest entries that are shown.
 const SHOWN: u32 = 100;
 
-/// The page.
+/// Renders the page.
 pub async fn page(Extension(here): Here) -> Answer {
     at_once(async {
         let storage = here.storage().await?;
         let lines = storage.audit_tail(SHOWN).await.map_err(refused)?;
-        let table = Table::of_words("Newest entries of the record", ["at", "what"]);
+        let table = Table::of_words("Newest entries of the audit log", ["at", "what"]);
         let table = table.rows(lines.iter().rev().map(|line| row(line)));
         let checked = check(&here.desk, &storage).await;
         let main = html! {
-            section { h2 { "Whether it holds" } (verdict(checked)) }
+            section { h2 { "Verification" } (verdict(checked)) }
             section {
                 h2 { "What was done" }
                 @if lines.is_empty() {
@@ -38,7 +38,7 @@ pub async fn page(Extension(here): Here) -> Answer {
     })
 }
 
-/// As `agency-node audit verify` does.
+/// Verifies the log as `agency-node audit verify` does.
 async fn check(desk: &Desk, storage: &Storage) -> anyhow::Result<Checked> {
     storage.check_audit().await?;
     let key = desk.dir.identity()?.verifying_key();
@@ -49,14 +49,14 @@ fn verdict(checked: anyhow::Result<Checked>) -> Markup {
     match checked {
         Ok(Checked { head, gaps }) => html! {
             p {
-                "It does: " (head.length) " entries, each with this node's signature, and none is missing at the end. "
+                "The audit log is valid: " (head.length) " entries, each with this node's signature, and none is missing at the end. "
                 "Its head is " code.hash { (head.length) ":" (head.hash) } ": keep a note of it off this machine."
             }
             @if gaps > 0 {
-                p.problem { "It says itself " (gaps) " times that earlier entries were lost." }
+                p.problem { "The log reports " (gaps) " times that earlier entries were lost." }
             }
         },
-        Err(problem) => html! { p.problem { "It does not: " (format!("{problem:#}")) } },
+        Err(problem) => html! { p.problem { "The audit log is not valid: " (format!("{problem:#}")) } },
     }
 }
 

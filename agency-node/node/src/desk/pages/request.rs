@@ -1,5 +1,5 @@
-//! `/requests/HASH`: what a job would do here or a study asks for, how it fits the terms, what it takes of the budget, and
-//! the decision.
+//! `/requests/HASH`: the brief of a job or study, its fit to the terms of use, its budget impact and the decision
+//! forms.
 
 use axum::Extension;
 use axum::extract::Path;
@@ -18,7 +18,7 @@ use crate::consent::studies::terms_of;
 use crate::desk::PageContent;
 use crate::desk::gate::{Visit, problem, refused};
 
-/// The page.
+/// Renders the page.
 pub async fn page(Extension(here): Here, Path(hash): Path<String>) -> Answer {
     at_once(async {
         let context = here.context().await?;
@@ -60,7 +60,7 @@ async fn of_job(here: &Visit, context: &CommandContext, hash: &str) -> Answer {
         request: &state,
         last_day: None,
         may_bring_networks: false,
-        refused: refusal.map(|no| format!("{no}. That ended the job here for good")).or(by_policy),
+        refused: refusal.map(|no| format!("{no}. That ended the job here permanently")).or(by_policy),
     };
     let terms = terms(context, &brief).await.map_err(refused)?;
     let main = html! {
@@ -73,12 +73,12 @@ async fn of_job(here: &Visit, context: &CommandContext, hash: &str) -> Answer {
     Ok(PageContent::new(state.name, main))
 }
 
-/// `warnings`: what is wrong with the table for a job.
+/// Renders the status section. `warnings` are the table's problems for a job.
 fn stands(state: &State, warnings: &[String]) -> Section {
     briefs::stands(state.state, &in_a_page(&state.why), &state.first_seen, warnings)
 }
 
-/// How a job fits the terms of its dataset: as the study that it names does.
+/// Renders a job's fit to its dataset's terms of use, which is that of its study.
 async fn terms(context: &CommandContext, brief: &Brief) -> anyhow::Result<Section> {
     let section = Section::new("Terms of the dataset");
     let offered = match &brief.study {

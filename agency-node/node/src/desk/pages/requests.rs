@@ -12,7 +12,7 @@ use crate::commands::support::context::CommandContext;
 use crate::desk::PageContent;
 use crate::desk::gate::refused;
 
-/// Which requests are wanted.
+/// The filter of the request list.
 #[derive(Debug, Default, Deserialize)]
 pub struct Choice {
     /// `yes` for all, also those that are over.
@@ -20,7 +20,7 @@ pub struct Choice {
     all: String,
 }
 
-/// The page.
+/// Renders the page.
 pub async fn page(Extension(here): Here, Query(choice): Query<Choice>) -> Answer {
     at_once(async {
         let main = match CommandContext::quiet(&here.desk.dir).await {
@@ -36,17 +36,17 @@ pub async fn page(Extension(here): Here, Query(choice): Query<Choice>) -> Answer
 
 async fn list(context: &CommandContext, all: bool) -> anyhow::Result<Markup> {
     let mut requests = listed(context, all).await?;
-    // Those first that somebody has to look at.
+    // List the requests that need a decision first.
     requests.sort_by_key(|request| request.state != "waits");
     let columns = ["request", "on", "stands", "since", "why"].map(Column::Words);
     let rows: Vec<Vec<Markup>> = requests.iter().map(row).collect();
     Ok(html! {
         @if rows.is_empty() {
-            p { "Nobody asks for anything." }
+            p { "There are no requests." }
         } @else {
             (table("Jobs and studies", &columns, &rows))
         }
-        @if !all { p { a href="/requests?all=yes" { "Show also those that are over" } } }
+        @if !all { p { a href="/requests?all=yes" { "Include requests that have ended" } } }
     })
 }
 

@@ -5,7 +5,7 @@ use tributary_job::catalogue::{ColumnCard, DatasetCard};
 use tributary_render::{Table, facts};
 use tributary_value::number::thousands;
 
-/// The card with its title.
+/// Renders a card with its title.
 pub fn shown(card: &DatasetCard) -> Markup {
     let own = &card.facts;
     let mut said = card.in_words();

@@ -1,5 +1,5 @@
-//! Requests to a steward's authenticator that wait for their answer. Each belongs to one session and is answered once, so
-//! an assertion that was seen elsewhere, as in the audit record, cannot be used again.
+//! Requests to a steward's authenticator that wait for their answer. Each belongs to one session and is answered once,
+//! so an assertion that was seen elsewhere, as in the audit log, cannot be used again.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -9,7 +9,7 @@ use anyhow::anyhow;
 
 use crate::consent::Approval;
 
-/// How long a steward has to answer. An approval is dated by the beginning.
+/// Time limit for a steward's response. An approval is dated at the start of the ceremony.
 const LIFETIME: Duration = Duration::from_secs(600);
 
 /// Ceremonies of one session that may wait, one for each open tab. One more ends the oldest.
@@ -51,7 +51,7 @@ impl Ceremonies {
     /// Begins one and returns its challenge. An approval gets a nonce first, so that every challenge is unpredictable.
     pub fn begin(&self, mut purpose: Purpose, now: Instant) -> anyhow::Result<[u8; 32]> {
         let mut challenge = [0; 32];
-        aws_lc_rs::rand::fill(&mut challenge).map_err(|_| anyhow!("there is no randomness"))?;
+        aws_lc_rs::rand::fill(&mut challenge).map_err(|_| anyhow!("the system's random number generator failed"))?;
         if let Purpose::Approval { statement, .. } = &mut purpose {
             statement.nonce = Some(hex::encode(challenge));
             challenge = statement.challenge()?;

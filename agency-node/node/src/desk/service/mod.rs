@@ -24,7 +24,7 @@ use crate::data_dir::DataDir;
 /// The only script of the desk.
 pub(super) const SCRIPT_PATH: &str = "/passkey.js";
 
-/// What the service has besides the pages of every desk.
+/// The additional state of a desk that runs as a service.
 pub(super) struct Service {
     /// The desk's address, which is the origin of its passkeys.
     pub(super) address: String,
@@ -50,7 +50,7 @@ pub(super) struct Steward {
 }
 
 impl Service {
-    /// Reads the files that the settings name, and calls nobody yet.
+    /// Reads the configured files without contacting the provider.
     pub(super) fn new(dir: &DataDir, config: &DeskConfig) -> anyhow::Result<(Self, Option<Tls>)> {
         let files = config.certificate.as_ref().zip(config.key.as_ref());
         let tls = files.map(|(certificate, key)| {
@@ -85,7 +85,7 @@ impl Service {
 }
 
 impl Steward {
-    /// How the audit record names the steward for what they do here.
+    /// Returns the steward's name as it appears in the audit log.
     pub(super) fn in_record(&self) -> String {
         format!("{} at the desk, signed in as subject {}", self.name, self.subject)
     }
@@ -102,7 +102,8 @@ pub(super) fn routes() -> Router<std::sync::Arc<Desk>> {
         .route(passkey::PAGE, get(passkey::page))
 }
 
-/// What keeps stewards from the desk that `[desk]` describes; nothing without that section. Calls the provider.
+/// Returns the problems that prevent stewards from using the `[desk]` service, if one is configured. Contacts the
+/// provider.
 pub(crate) async fn check(dir: &DataDir, config: &Config) -> Vec<String> {
     let Some(desk) = &config.desk else { return Vec::new() };
     let policy = dir.policy(config).ok();

@@ -27,9 +27,9 @@ pub struct Reply {
     pub challenge: String,
     authenticator_data: String,
     client_data: String,
-    /// Of an assertion.
+    /// The signature of an assertion.
     pub signature: String,
-    /// Of a new passkey, as are the following.
+    /// This and the following fields are set only for a new passkey.
     credential_id: String,
     public_key: String,
     algorithm: String,
@@ -41,7 +41,7 @@ impl Reply {
         let client_data =
             hex::decode(&self.client_data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         let client_data = client_data.filter(|text| !text.is_empty()).ok_or_else(|| {
-            unconfirmed("The browser has sent no answer of a passkey. This step needs JavaScript")
+            unconfirmed("The browser sent no passkey response. This step needs JavaScript")
         })?;
         Ok(SignedData { authenticator_data: self.authenticator_data.clone(), client_data })
     }
@@ -97,7 +97,7 @@ pub async fn created(
         }
         p { code.hash { "tributary node steward add " (name) " --passkey " (fingerprint) } }
     };
-    Ok(PageContent::new("Your passkey is created", main))
+    Ok(PageContent::new("Your passkey was created", main))
 }
 
 /// The registered passkey of the steward who is signed in, if this desk can ask for it.
@@ -109,7 +109,7 @@ pub fn usable<'a>(here: &Visit, passkey: Option<&'a Passkey>) -> Result<&'a Pass
             p { a href=(PAGE) { "Replace your passkey" } }
         },
         None => html! {
-            p.problem { "This takes a passkey that the node's operator has registered. A sign-in alone is not enough." }
+            p.problem { "This requires a passkey that the node's operator has registered. A sign-in alone is not enough." }
             p { a href=(PAGE) { "Set up your passkey" } }
         },
     };

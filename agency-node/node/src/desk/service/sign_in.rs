@@ -1,6 +1,7 @@
-//! `/sign-in`, `/sign-in/back` and `/sign-in/logout`: to the agency's provider, and back with a session.
+//! The OpenID Connect endpoints `/sign-in`, `/sign-in/back` and `/sign-in/logout`.
 //!
-//! A sign-in that has begun is in the browser's cookie alone, as `SECRET:NEXT`, so strangers make the desk store nothing.
+//! A pending sign-in is stored only in the browser's cookie, as `SECRET:NEXT`, so unauthenticated requests create no
+//! server state.
 
 use std::sync::Arc;
 
@@ -114,7 +115,7 @@ fn admit(desk: &Desk, service: &Service, claims: Claims) -> Result<Steward, Refu
 
 /// The page that says why a person is not signed in.
 fn stays_out(service: &Service, refusal: &Refusal, next: &str) -> PageContent {
-    // An answer that this browser has not asked for tells an operator nothing.
+    // An unsolicited callback is not worth logging.
     if *refusal != Refusal::NotBegun {
         service.provider.log(refusal, None);
     }

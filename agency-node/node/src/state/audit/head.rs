@@ -1,7 +1,7 @@
-//! The audit record's head in a file of its own, so that an end that was cut off is noticed.
+//! Stores the audit log's head in a separate file, to detect truncation.
 //!
-//! Written after every entry, under the lock under which the entry was made: the daemon and commands
-//! append to one record. Knows heads and two files; no database and no entry.
+//! The file is written after every entry under the same lock, because the daemon and commands append to one log. This
+//! module is independent of the database and of the entries' contents.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -15,24 +15,23 @@ pub const FILE: &str = "audit.head";
 /// Name of the file that is locked while an entry is made.
 const LOCK: &str = "audit.lock";
 
-/// First line of the file.
+/// First line of the file. It is stored and read back: never reword it.
 const TITLE: &str = "tributary audit record head, version 1";
 
-/// The file.
+/// The file that holds the audit log's head.
 #[derive(Debug, Clone)]
 pub struct HeadFile {
     dir: PathBuf,
 }
 
-/// Why the file and the record do not belong together.
+/// A mismatch between the head file and the audit log.
 #[derive(Debug, thiserror::Error)]
 pub enum HeadError {
-    /// Entries are missing at the end, or it is another record.
+    /// The log is truncated, or is a different log.
     #[error(
-        "the audit record does not contain the head {}:{} that {path} names: entries at its end are \
-         missing, or it was rewritten, and nothing will be done that could not be recorded. Put the \
-         newest {database} back; if the entries are lost for good, say so in the record with \
-         `agency-node audit recover --reason TEXT`",
+        "the audit log does not contain the head {}:{} that {path} names: entries at its end are missing, or it was \
+         rewritten, and nothing will be done that could not be recorded. Restore the newest {database}; if the \
+         entries are permanently lost, record the gap with `agency-node audit recover --reason TEXT`",
         head.length,
         head.hash,
         path = path.display(),
@@ -41,42 +40,41 @@ pub enum HeadError {
     Behind {
         /// The file.
         path: PathBuf,
-        /// What it says.
+        /// The head in the file.
         head: Head,
     },
-    /// The file is gone or no head.
+    /// The file is missing or malformed.
     #[error(
-        "{path} is missing or cannot be read, and without it nobody can tell whether the audit record \
-         is whole. Restore it; if it is lost, say so in the record with `agency-node audit recover \
-         --reason TEXT`",
+        "{path} is missing or cannot be read, and without it the node cannot tell whether the audit log is complete. \
+         Restore it; if it is lost, record the gap with `agency-node audit recover --reason TEXT`",
         path = path.display()
     )]
     Missing {
         /// The file.
         path: PathBuf,
     },
-    /// The file system.
+    /// A file system error.
     #[error(
-        "audit record: {0}; free disk space or fix the permissions: a node that runs goes on by itself then"
+        "audit log: {0}; free disk space or fix the permissions: a running node then resumes automatically"
     )]
     File(#[from] tributary_files::FileError),
-    /// The lock.
-    #[error("audit record: {path}: {source}")]
+    /// The lock cannot be taken.
+    #[error("audit log: {path}: {source}")]
     Lock {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: std::io::Error,
     },
 }
 
 impl HeadFile {
-    /// In a data directory.
+    /// Returns the head file of a data directory.
     pub fn in_dir(dir: &Path) -> Self {
         Self { dir: dir.to_owned() }
     }
 
-    /// Where it lies.
+    /// Returns the file's path.
     pub fn path(&self) -> PathBuf {
         self.dir.join(FILE)
     }
@@ -93,13 +91,13 @@ impl HeadFile {
         Ok(file)
     }
 
-    /// The same lock, if it is to be had at once.
+    /// Takes the lock if it is free.
     pub fn try_lock(&self) -> Option<File> {
         let file = tributary_files::open_private(&self.dir.join(LOCK)).ok()?;
         file.try_lock().ok().map(|()| file)
     }
 
-    /// What the file says; `None` if there is none.
+    /// Reads the head. Returns `None` if the file does not exist.
     ///
     /// # Errors
     /// If it cannot be read or is not a head.
@@ -115,7 +113,7 @@ impl HeadFile {
         head.map(Some).ok_or(HeadError::Missing { path })
     }
 
-    /// Sets it, durably.
+    /// Writes the head durably.
     ///
     /// # Errors
     /// From the file system.
@@ -123,7 +121,7 @@ impl HeadFile {
         self.write(head, Flush::Now)
     }
 
-    /// Sets it.
+    /// Writes the head with the given flush mode.
     ///
     /// # Errors
     /// From the file system.
@@ -132,12 +130,12 @@ impl HeadFile {
         Ok(tributary_files::write_marker(&self.path(), text.as_bytes(), flush)?)
     }
 
-    /// Whether a record of so many entries may be resumed. `kept` is what the file says, and
-    /// `hash_at` the hash of the entry that it names, if the record has that one. A record may be
-    /// longer than the file says: a crash after the database and before the file.
+    /// Checks that a log of `length` entries may be continued. `stored` is the file's head, and `hash_at` is the hash
+    /// of the log's entry at that position, if any. The log may be longer than the file says, after a crash between the
+    /// two writes.
     ///
     /// # Errors
-    /// What is wrong, with what to do.
+    /// Describes the mismatch and its remedy.
     pub fn check(
         &self,
         kept: Option<Head>,
@@ -145,7 +143,7 @@ impl HeadFile {
         hash_at: Option<&str>,
     ) -> Result<(), HeadError> {
         let Some(head) = kept else {
-            // Also where a crash came between the first entry and the file.
+            // The file may also be missing after a crash between the first entry and its write.
             return if length <= 1 {
                 Ok(())
             } else {

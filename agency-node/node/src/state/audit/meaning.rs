@@ -1,4 +1,4 @@
-//! Which entries of the audit record are news to people, and under which word of `[[follow]] only`.
+//! Maps audit events to the notification kinds of `[[follow]] only`.
 
 use tributary_daemon::follow::Meaning;
 use tributary_engine::audit::Event;
@@ -6,7 +6,7 @@ use tributary_ledger::Entry;
 use tributary_wire::reasons::released;
 use tributary_wire::session::JobOutcome;
 
-/// The kinds of notices that a node has.
+/// The kinds of notification that a node sends.
 pub const KINDS: [&str; 11] = [
     "waits",
     "refused",
@@ -21,7 +21,7 @@ pub const KINDS: [&str; 11] = [
     "record-gap",
 ];
 
-/// What an entry says to people.
+/// Returns an entry's notification kind and text.
 pub fn of(entry: &Entry) -> Meaning {
     match Event::from_body(&entry.body) {
         Ok(event) => Meaning { kind: kind(&event), text: event.in_words() },

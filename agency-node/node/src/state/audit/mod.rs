@@ -1,4 +1,4 @@
-//! The node's audit record: what its entries say is the engine's matter, where it ends stands in a file of its own.
+//! The node's audit log. The engine defines its events, and its head is stored in a separate file.
 
 pub mod head;
 pub mod meaning;

@@ -1,9 +1,9 @@
-//! Whether this node may connect at all: another copy of its state may have taken its place, or the aggregator may have
-//! heard of a budget book of this agency that is not a part of the one here. Then something was spent that is missing here,
-//! and the node stays away until somebody acts, also after a retry or a restart.
+//! Decides whether this node may connect. A copy of its state may have replaced it, or the aggregator may have seen a
+//! budget ledger of this agency that is not a prefix of this one. Spending would then be missing here, so the node
+//! refuses to connect until an operator acts, even after a retry or restart.
 //!
-//! The aggregator keeps where the book stood, as a mark that only this agency can read. A false one can do no more than stop
-//! the node. Knows the book's head and one row of the database; no job and no connection.
+//! The aggregator stores the ledger's head as a mark that only this agency can interpret. A false mark can only stop
+//! the node. This module uses the ledger's head and one database row, but no job or connection.
 
 use std::fmt;
 
@@ -15,47 +15,47 @@ use crate::book::Book;
 use crate::state::anchor::head_after;
 use crate::state::storage::{Storage, StorageError};
 
-/// What to do, whatever the reason.
-const ADVICE: &str = "This node takes part in nothing until somebody acts, also after a restart. If it is the one that is \
-    to go on, stop every other copy for good, and count here what they have spent: `agency-node budget absorb BOOK.jsonl`, \
-    with the `budget export` of the other. If that book is lost, `agency-node budget recover --write-off` counts every \
-    budget as spent. If nothing was spent that is missing here, `agency-node budget recover --accept-head LENGTH:HASH` says \
-    so, with the head that `budget show` prints";
+/// The remedy for every kind of halt.
+const ADVICE: &str = "This node refuses to connect until an operator acts, even after a restart. If this is the copy that should \
+ continue, stop every other copy permanently, and add their spending here: `agency-node budget absorb BOOK.jsonl`, \
+ with the `budget export` of the other. If that ledger is lost, `agency-node budget recover --write-off` counts \
+ every budget as spent. If no spending is missing here, confirm that with `agency-node budget recover --accept-head \
+ LENGTH:HASH`, using the head that `budget show` prints";
 
-/// The state of a node that stays away, or of one where somebody has acted.
+/// A halt that is either active or resolved by an operator.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Halt {
-    /// Why it stays away, in words, with what to do; `None`: somebody has acted.
+    /// The reason and remedy, or `None` once an operator has resolved the halt.
     pub why: Option<String>,
-    /// Entries of the book that the aggregator has heard of.
+    /// The length of the ledger that the aggregator has seen.
     pub entries: Option<u64>,
-    /// Its mark.
+    /// That ledger's mark.
     pub mark: Option<[u8; 32]>,
 }
 
 impl Halt {
-    /// Another copy has taken this one's place, as the aggregator says.
+    /// Creates the halt for a node that another copy has replaced, with the aggregator's message.
     pub fn replaced(said: &str) -> Self {
         Self { why: Some(format!("{said}. {ADVICE}")), ..Self::default() }
     }
 
-    /// A book was heard of that is not a part of the one here, which has `own` entries.
+    /// Creates the halt for a reported ledger that is not a prefix of this one, which has `own` entries.
     fn behind(known: BookMark, own: u64) -> Self {
         let heard = known.entries;
         let found = match own < heard {
             true => format!("this one has {own}"),
-            false => format!("entry {} of this one is another", heard.saturating_sub(1)),
+            false => format!("entry {} of this one differs", heard.saturating_sub(1)),
         };
         let why = format!(
-            "the aggregator has heard of a budget book of this agency with {heard} entries, and {found}: an older state \
-             was put back, or a copy of it has run elsewhere. {ADVICE}. If neither can be, ask the central team what \
-             happened there"
+            "the aggregator has seen a budget ledger of this agency with {heard} entries, and {found}: an older \
+             state was restored, or a copy of it has run elsewhere. {ADVICE}. If neither is possible, ask the \
+             central team what happened there"
         );
         Self { why: Some(why), entries: Some(heard), mark: Some(known.mark) }
     }
 
-    /// Somebody has acted, and `counted` is the other book if it counts here now. `None` if that is not the one that was
-    /// heard of, or ends before.
+    /// Returns the resolved halt. `counted` is the other ledger, if it was absorbed. Returns `None` if that ledger
+    /// differs from the reported one or is shorter.
     fn settled(&self, marks: &Marks, counted: Option<&[Entry]>) -> Option<Self> {
         let (mut entries, mark) = (self.entries, self.mark);
         if let Some(counted) = counted {
@@ -67,14 +67,14 @@ impl Halt {
                         return None;
                     }
                 }
-                // What was counted is no reason to stay away, and nothing else is covered.
+                // Only the absorbed ledger is resolved, and no other.
                 None => entries = entries.or(Some(0)),
             }
         }
         Some(Self { why: None, entries, mark })
     }
 
-    /// Whether a book that the aggregator names is what somebody has acted about.
+    /// Returns whether an operator's resolution covers the ledger that the aggregator reports.
     fn covers(&self, known: &BookMark) -> bool {
         match self.mark {
             _ if self.why.is_some() => false,
@@ -84,7 +84,7 @@ impl Halt {
     }
 }
 
-/// Makes the marks of a book's heads.
+/// Computes marks, which are salted hashes of ledger heads.
 #[derive(Clone)]
 pub struct Marks {
     salt: Vec<u8>,
@@ -97,46 +97,47 @@ impl fmt::Debug for Marks {
 }
 
 impl Marks {
-    /// With the salt of this node, which copies of its state share.
+    /// Loads this node's salt, which copies of its state share.
     pub async fn of_node(storage: &Storage) -> Result<Self, StorageError> {
         Ok(Self { salt: storage.salt().await? })
     }
 
-    /// Names a head to whoever has the salt.
+    /// Returns a head's mark, which only holders of the salt can recognise.
     pub fn of(&self, head: &Head) -> BookMark {
         let (entries, parts) = (head.length, [&self.salt, head.hash.as_bytes()]);
         BookMark { entries, mark: hash("tributary/book-mark/v1", &parts).0 }
     }
 }
 
-/// What the aggregator was told in this session of the budget book.
+/// The ledger head that was reported to the aggregator in this session.
 #[derive(Debug, Default)]
 pub struct ToldBook {
     marks: Option<Marks>,
-    /// Whether the aggregator may hear of this book: its word would replace what it knows of a longer one.
+    /// Whether the head may be reported. An unchecked report could overwrite the aggregator's record of a longer
+    /// ledger.
     is_checked: bool,
     told: Option<BookMark>,
 }
 
 impl ToldBook {
-    /// Nothing yet.
+    /// Creates a state with nothing reported.
     pub fn new(marks: Marks) -> Self {
         Self { marks: Some(marks), ..Self::default() }
     }
 
-    /// Where the book stands, for the hello of a new session.
+    /// Starts a session and returns the mark for its hello frame.
     pub fn begin(&mut self, book: &Book) -> Option<BookMark> {
         (self.is_checked, self.told) = (false, None);
         Some(self.marks.as_ref()?.of(book.head()))
     }
 
-    /// The book was held against the one that the aggregator knows, by [`check`].
+    /// Records that [`check`] has compared the ledger with the aggregator's record.
     pub fn checked(&mut self) {
         self.is_checked = true;
     }
 
-    /// Where the book stands, if that is new. A book that has spent nothing yet is nothing to remember: who sets a node
-    /// up again before its first job stops nobody.
+    /// Returns the ledger's mark if it has changed. A ledger without any release is not reported, so that setting up a
+    /// node again before its first job causes no halt.
     pub fn news(&mut self, book: &Book) -> Option<BookMark> {
         let may_tell = self.is_checked && book.has_released();
         let now = self.marks.as_ref().filter(|_| may_tell)?.of(book.head());
@@ -144,8 +145,8 @@ impl ToldBook {
     }
 }
 
-/// Holds the book that the aggregator has heard of against the one here; why this node must stay away, if it is not a part
-/// of it. That is written down before anybody hears of it.
+/// Compares the ledger that the aggregator has seen with this one. If it is not a prefix, stores a halt and then
+/// returns its reason.
 ///
 /// # Errors
 /// From the database.
@@ -169,7 +170,7 @@ pub async fn check(
         return Ok(None);
     };
     let halt = match acted.filter(|acted| acted.covers(&known)) {
-        // From now on no other one.
+        // From now on the resolution covers only this ledger.
         Some(_) => Halt { why: None, entries: Some(known.entries), mark: Some(known.mark) },
         None => Halt::behind(known, own),
     };
@@ -177,8 +178,8 @@ pub async fn check(
     Ok(halt.why)
 }
 
-/// Somebody has acted: every budget counts as spent, the book is said to be the newest, or another one, `counted`, counts here
-/// now. Whether the node may connect again.
+/// Resolves a halt after an operator has written off the budgets, accepted the head, or absorbed the ledger `counted`.
+/// Returns whether the node may connect again.
 ///
 /// # Errors
 /// From the database.
@@ -186,8 +187,8 @@ pub async fn settle(storage: &Storage, counted: Option<&[Entry]>) -> Result<bool
     settle_up_to(storage, counted, None).await
 }
 
-/// As [`settle`], for a book of so many entries if nobody has named another one: a longer one that is heard of later is
-/// another matter.
+/// Like [`settle`], but limited to `own` entries if no other ledger was reported. A longer ledger that is reported
+/// later causes a new halt.
 ///
 /// # Errors
 /// From the database.

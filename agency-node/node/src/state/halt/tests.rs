@@ -1,10 +1,10 @@
-//! Which books stop a node, what somebody settles, and what that covers.
+//! Tests of which ledgers halt a node, and of what an operator's resolution covers.
 
 use super::*;
 use crate::fixtures::enrolled;
 use tributary_ledger::Chain;
 
-/// A book of so many entries, of which those from `fork` on are of one copy.
+/// Returns a ledger of `entries` entries, of which those from `fork` on belong to one copy.
 fn book(entries: u64, fork: u64, copy: &str) -> Vec<Entry> {
     let mut chain = Chain::new();
     let body = |i| serde_json::json!({ "i": i, "copy": if i < fork { "" } else { copy } });
@@ -27,7 +27,7 @@ impl Scene {
         Self { _root: root, storage, marks, own }
     }
 
-    /// The mark of the newest entry of a book.
+    /// Returns the mark of a ledger's latest entry.
     fn mark(&self, book: &[Entry]) -> Option<BookMark> {
         book.last().map(|last| self.marks.of(&head_after(last)))
     }
@@ -46,19 +46,20 @@ async fn a_book_that_is_not_a_part_of_the_one_here_stops_the_node_until_somebody
     assert_eq!(scene.check(None).await, None);
     assert_eq!(scene.storage.halt().await.unwrap(), None);
     for (entries, fork, words) in
-        [(7, 5, "this one has 5"), (5, 4, "entry 4 of this one is another")]
+        [(7, 5, "this one has 5"), (5, 4, "entry 4 of this one differs")]
     {
         let known = scene.mark(&book(entries, fork, "x"));
         let why = scene.check(known).await.unwrap();
         assert!(why.contains(words) && why.contains("budget absorb"), "{why}");
         assert_eq!(scene.storage.halt().await.unwrap().unwrap().why, Some(why));
-        // It is said that nothing is missing: that book is none to stop for any more, and every other one is.
+        // The operator declares that nothing is missing. That ledger no longer halts the node, but any other still
+        // does.
         assert!(settle(&scene.storage, None).await.unwrap());
         assert_eq!(scene.check(known).await, None);
         assert_eq!(scene.check(known).await, None, "the connection broke before it heard of ours");
         assert!(scene.check(scene.mark(&book(entries + 1, fork, "x"))).await.is_some());
         assert!(settle(&scene.storage, None).await.unwrap());
-        // It has heard of ours.
+        // The aggregator has seen this node's ledger.
         assert_eq!(scene.check(scene.mark(&book(5, 5, ""))).await, None);
         assert_eq!(scene.storage.halt().await.unwrap(), None);
     }
@@ -83,7 +84,7 @@ async fn a_book_that_was_counted_before_anybody_asks_stops_nobody() {
     let scene = Scene::new(5).await;
     let other = book(8, 4, "x");
     assert!(settle(&scene.storage, Some(&other)).await.unwrap());
-    // The aggregator need not have heard of its last entries.
+    // The aggregator may not have seen the ledger's last entries.
     for known in [&other[..7], &other] {
         assert_eq!(scene.check(scene.mark(known)).await, None);
     }
@@ -122,7 +123,7 @@ fn a_book_is_told_once_it_was_checked_and_has_released_something() {
     assert_eq!(told.news(&book), None, "what the aggregator knows may go further");
 }
 
-/// Who says that nothing is missing speaks of the book as it is, and not of what another copy spends later.
+/// Accepting a head covers the ledger as it is, not what another copy spends later.
 #[tokio::test]
 async fn a_head_that_was_accepted_is_no_word_about_a_longer_book() {
     let scene = Scene::new(5).await;

@@ -1,6 +1,6 @@
-//! What an operator can do about a failure of the database.
+//! Remedies for database failures.
 
-/// Whether the file is at fault, or what is around it.
+/// Returns the remedy for an error, depending on whether the file or its environment is at fault.
 pub(super) fn advice(error: &sqlx::Error) -> &'static str {
     let code = match error {
         sqlx::Error::Database(error) => error.code().and_then(|code| code.parse::<u32>().ok()),
@@ -14,6 +14,6 @@ pub(super) fn advice(error: &sqlx::Error) -> &'static str {
         }
         // Busy.
         Some(5 | 6) => "End the program that uses the file, then start the node again",
-        _ => "Free disk space or fix the permissions: a node that runs goes on by itself then",
+        _ => "Free disk space or fix the permissions: a running node then resumes automatically",
     }
 }

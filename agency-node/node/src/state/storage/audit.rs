@@ -1,7 +1,7 @@
-//! Appending to the audit record: one entry and the change that it is about, both durable or neither.
+//! Appends to the audit log, atomically with the change that each event describes.
 //!
-//! Daemon and commands write to one record, so an entry is made under a lock of the data directory, from
-//! the last line in the database, and its head is written outside before the lock ends.
+//! The daemon and commands write to one log. An entry is therefore chained to the database's last line under a
+//! directory lock, and the head file is written before that lock is released.
 
 use sqlx::QueryBuilder;
 use sqlx::sqlite::SqliteConnection;
@@ -16,10 +16,10 @@ use crate::state::audit::Event;
 use crate::state::audit::head::{HeadError, HeadFile};
 
 impl Storage {
-    /// Appends an entry to the audit record, and makes a change with it.
+    /// Appends an audit event and applies a change in the same transaction.
     ///
     /// # Errors
-    /// If either cannot be made durable, the record is not the newest, or there is no key to sign with.
+    /// Fails if the write fails, the log is outdated or there is no signing key.
     pub async fn record(
         &self,
         at: &str,
@@ -34,7 +34,7 @@ impl Storage {
         appender.finish(Flush::Now)
     }
 
-    /// The audit record's lines in order.
+    /// Returns the audit log's lines in order.
     ///
     /// # Errors
     /// From the database.
@@ -43,7 +43,7 @@ impl Storage {
         Ok(sqlx::query_scalar(select).fetch_all(&self.pool).await?)
     }
 
-    /// The lines in which one of some texts stands, in order, and those that are no JSON: the database looks for them.
+    /// Returns, in order, the lines that contain any of `texts` or are not valid JSON. The database does the search.
     ///
     /// # Errors
     /// From the database.
@@ -55,7 +55,7 @@ impl Storage {
         Ok(select.push(" ORDER BY sequence").build_query_scalar().fetch_all(&self.pool).await?)
     }
 
-    /// So many lines at most from the number `first` on, each with its number.
+    /// Returns up to `limit` numbered lines, starting at sequence number `first`.
     ///
     /// # Errors
     /// From the database.
@@ -69,7 +69,7 @@ impl Storage {
         Ok(sqlx::query_as(select).bind(first).bind(most).fetch_all(&self.pool).await?)
     }
 
-    /// The newest lines of the audit record, the newest last.
+    /// Returns the latest lines of the audit log, newest last.
     ///
     /// # Errors
     /// From the database.
@@ -79,7 +79,7 @@ impl Storage {
         Ok(rows.into_iter().rev().collect())
     }
 
-    /// Whether the audit record is the newest, as far as its head outside the database can tell.
+    /// Checks the audit log against its head file.
     ///
     /// # Errors
     /// What is wrong, with what to do.
@@ -89,10 +89,10 @@ impl Storage {
         newest(&mut connection, &self.audit_head).await.map(drop)
     }
 
-    /// Goes on with a record of which entries are lost: says so in it.
+    /// Records a gap in a log with lost entries, so that it can continue.
     ///
     /// # Errors
-    /// If the record is whole, or the entry cannot be made durable.
+    /// Fails if the log is complete, or the entry cannot be written.
     pub async fn record_gap(&self, at: &str, reason: &str, by: &str) -> Result<Head, StorageError> {
         let lost = {
             let _lock = locked(&self.audit_head).await?;
@@ -104,7 +104,7 @@ impl Storage {
                 Err(other) => return Err(other),
             }
         };
-        // An empty head holds for every record: the next entry begins from what there is.
+        // An empty head matches every log, so the next entry continues from the existing ones.
         self.audit_head.set(&Head::default())?;
         let (reason, by) = (reason.to_owned(), by.to_owned());
         let gap = Event::RecordGap { lost: lost.clone(), reason, by };
@@ -117,13 +117,13 @@ impl Storage {
 pub(super) struct Appender<'a> {
     signer: &'a Identity,
     file: &'a HeadFile,
-    /// After the newest entry of this transaction.
+    /// The chain after this transaction's latest entry.
     chain: Option<Chain>,
     _lock: std::fs::File,
 }
 
 impl<'a> Appender<'a> {
-    /// Before the transaction begins.
+    /// Takes the lock. Call this before the transaction begins.
     pub(super) async fn lock(storage: &'a Storage) -> Result<Self, StorageError> {
         let signer = storage.signer.as_deref().ok_or(StorageError::NoSigner)?;
         let file = &storage.audit_head;
@@ -146,13 +146,13 @@ impl<'a> Appender<'a> {
         insert(to, &entry.map_err(|e| StorageError::Corrupt(e.to_string()))?).await
     }
 
-    /// After the transaction: the head outside follows.
+    /// Writes the head file. Call this after the transaction commits.
     pub(super) fn finish(self, flush: Flush) -> Result<(), StorageError> {
         self.chain.map_or(Ok(()), |chain| Ok(self.file.write(chain.head(), flush)?))
     }
 }
 
-/// The lock, waited for on another thread: this one may be what its holder waits for.
+/// Takes the lock, blocking on another thread, because its holder may be waiting for this one.
 async fn locked(head: &HeadFile) -> Result<std::fs::File, StorageError> {
     if let Some(lock) = head.try_lock() {
         return Ok(lock);
@@ -164,7 +164,7 @@ async fn locked(head: &HeadFile) -> Result<std::fs::File, StorageError> {
     }
 }
 
-/// Where the record ends, if it is the newest.
+/// Returns the log's head after checking it against the head file.
 async fn newest(from: &mut SqliteConnection, file: &HeadFile) -> Result<Head, StorageError> {
     let last = "SELECT line FROM audit ORDER BY sequence DESC LIMIT 1";
     let last = sqlx::query_scalar(last).fetch_optional(&mut *from).await?;
@@ -190,7 +190,7 @@ async fn hash_at(from: &mut SqliteConnection, length: u64) -> Result<Option<Stri
 /// The head after a line.
 fn head_of(line: Option<String>) -> Result<Option<Head>, StorageError> {
     let entry = line.map(|line| serde_json::from_str(&line)).transpose();
-    let entry = entry.map_err(|e| StorageError::Corrupt(format!("audit record: {e}")))?;
+    let entry = entry.map_err(|e| StorageError::Corrupt(format!("audit log: {e}")))?;
     Ok(entry.as_ref().map(head_after))
 }
 
@@ -244,9 +244,9 @@ mod tests {
         let lines = storage.audit_lines().await.unwrap();
         let checked = audit::check(&lines, &key, storage.audit_head.read().unwrap().as_ref());
         assert_eq!(checked.unwrap().gaps, 1);
-        // A head that was noted before the cut is not in it.
+        // A head recorded before the truncation is no longer in the log.
         assert!(audit::check(&lines, &key, Some(&lost)).is_err());
-        // Without the head file nobody can tell.
+        // Without the head file, truncation cannot be detected.
         std::fs::remove_file(storage.audit_head.path()).unwrap();
         let error = storage.check_audit().await.unwrap_err().to_string();
         assert!(error.contains("audit recover"), "{error}");
@@ -270,7 +270,7 @@ mod tests {
     #[tokio::test]
     async fn daemon_and_commands_append_to_one_chain() {
         let (_root, dir) = enrolled();
-        // Enrolment makes the database, alone.
+        // Enrolment creates the database without concurrent writers.
         dir.storage().await.unwrap().close().await;
         let write = |from: u32| {
             let dir = dir.clone();

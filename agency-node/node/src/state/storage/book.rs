@@ -1,4 +1,4 @@
-//! The budget book: its entries in the database, and its head outside, which follows after each of them.
+//! Stores the budget ledger's entries in the database, and updates the head file after each.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_files::Flush;
@@ -8,7 +8,7 @@ use super::{Storage, StorageError, signed};
 use crate::state::anchor::{self, Anchor};
 
 impl Storage {
-    /// Whether the budget book is the newest, as far as its head outside the database can tell.
+    /// Checks the budget ledger against its head file.
     ///
     /// # Errors
     /// [`StorageError::Anchor`] says what to do.
@@ -21,12 +21,12 @@ impl Storage {
         Ok(self.anchor.check(head, &self.book().await?, since)?)
     }
 
-    /// The book's head outside the database.
+    /// Returns the budget ledger's head file.
     pub fn anchor(&self) -> &Anchor {
         &self.anchor
     }
 
-    /// After the database, before anything that depends on the entry.
+    /// Advances the head file. Call this after the commit, and before anything that depends on the entry.
     pub(super) fn advance(&self, entry: Option<&Entry>, flush: Flush) -> Result<(), StorageError> {
         match entry {
             Some(entry) => Ok(self.anchor.advance(&anchor::head_after(entry), flush)?),
@@ -34,8 +34,8 @@ impl Storage {
         }
     }
 
-    /// Appends entries, all or none, and sets the book's head outside the database to the last one:
-    /// for an operator who mends a book.
+    /// Appends entries atomically and sets the head file to the last one. Commands use this to change or repair the
+    /// ledger.
     ///
     /// # Errors
     /// From the database or the file system.
@@ -51,7 +51,7 @@ impl Storage {
         }
     }
 
-    /// The budget book's lines in order.
+    /// Returns the budget ledger's lines in order.
     ///
     /// # Errors
     /// From the database.
@@ -61,7 +61,7 @@ impl Storage {
             .await?)
     }
 
-    /// The budget book's entries in order.
+    /// Returns the budget ledger's entries in order.
     ///
     /// # Errors
     /// From the database, or if a line is not an entry.
@@ -69,7 +69,7 @@ impl Storage {
         let lines = self.book_lines().await?;
         let parse = |(i, line): (usize, &String)| {
             serde_json::from_str(line)
-                .map_err(|e| StorageError::Corrupt(format!("budget book entry {i}: {e}")))
+                .map_err(|e| StorageError::Corrupt(format!("budget ledger entry {i}: {e}")))
         };
         lines.iter().enumerate().map(parse).collect()
     }

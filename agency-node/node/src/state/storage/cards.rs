@@ -1,4 +1,4 @@
-//! What others are told about datasets, as text that only `tributary_job::catalogue` understands.
+//! Stores dataset cards as text, which `tributary_job::catalogue` interprets.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Withdraws a card; says whether there was one.
+    /// Withdraws a card, and returns whether there was one.
     ///
     /// # Errors
     /// From the database.

@@ -8,7 +8,7 @@ use super::{Storage, StorageError};
 use crate::engine::StoredCheckpoint;
 
 impl Storage {
-    /// The checkpoints of a job (its hash, hex), shortest record first.
+    /// Returns the checkpoints of a job (hex hash), shortest log first.
     ///
     /// # Errors
     /// From the database.

@@ -1,7 +1,7 @@
-//! Stewards, requests, decisions, pinned keys and the highest time: rows in, rows out.
+//! Stores stewards, requests, decisions, pinned keys and the latest observed time.
 //!
-//! Opaque to meaning like the rest of the storage: whether an approval holds is
-//! [`judge`](crate::consent::judge)'s to say.
+//! Like the rest of the storage, this module does not interpret them. [`judge`](crate::consent::judge) decides whether
+//! an approval is valid.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_data::mapping::Mapping;
@@ -12,7 +12,7 @@ use crate::consent::{
     Consent, Decision, MAX_WAITING, MadeColumns, PeerRow, RequestRow, StewardRow,
 };
 
-/// What is changed together with an entry of the audit record.
+/// A change that is committed together with an audit event.
 #[derive(Debug)]
 pub enum Change<'a> {
     /// Nothing.
@@ -29,14 +29,14 @@ pub enum Change<'a> {
     Pin(&'a PeerRow),
     /// A peer's key is not pinned any more.
     Unpin(&'a str),
-    /// Somebody decided about a job or a study.
+    /// A decision about a job or study is stored.
     Decide {
         /// Its hash, hex.
         job: &'a str,
-        /// What.
+        /// The decision.
         decision: &'a Decision,
     },
-    /// What this agency kept for itself in a job that is over goes.
+    /// The client state of a finished job is deleted.
     Forget(&'a str),
     /// A dataset is withdrawn.
     Withdraw(&'a WithdrawnRow),
@@ -113,7 +113,7 @@ pub(super) async fn apply(
         Change::Decide { job, decision } => {
             let text = serde_json::to_string(decision);
             let text = text.map_err(|e| StorageError::Corrupt(e.to_string()))?;
-            // Nobody is asked any more, until the approval ends.
+            // No steward is asked again until the approval expires.
             for answered in [
                 "UPDATE request SET asked = 0 WHERE job = ?",
                 "UPDATE study SET asked = 0 WHERE hash = ?",
@@ -127,7 +127,7 @@ pub(super) async fn apply(
     Ok(())
 }
 
-/// Notes a time that was seen; an earlier one changes nothing.
+/// Records an observed time, unless a later one is stored.
 pub(super) async fn saw(to: &mut SqliteConnection, at: &str) -> Result<(), StorageError> {
     let insert = "INSERT INTO clock (id, highest) VALUES (1, ?) \
                   ON CONFLICT (id) DO UPDATE SET highest = max(highest, excluded.highest)";
@@ -135,8 +135,8 @@ pub(super) async fn saw(to: &mut SqliteConnection, at: &str) -> Result<(), Stora
     Ok(())
 }
 
-/// Stores a request; one that is known changes nothing. Where there are too many, the oldest goes: first of those
-/// that are over, then of those that wait, which come back if they are offered again.
+/// Stores a request unless it exists. If there are too many, the oldest are deleted: first ended ones, and then pending
+/// ones, which return if they are offered again.
 pub(super) async fn open_request(
     to: &mut SqliteConnection,
     (job, manifest): (&str, &str),
@@ -145,7 +145,7 @@ pub(super) async fn open_request(
     let insert = "INSERT INTO request (job, manifest, first_seen) VALUES (?, ?, ?) \
                   ON CONFLICT (job) DO UPDATE SET outcome = NULL";
     sqlx::query(insert).bind(job).bind(manifest).bind(at).execute(&mut *to).await?;
-    // Without a decision nothing depends on it.
+    // Only requests without a decision may be deleted.
     let delete = "DELETE FROM request WHERE job IN (SELECT job FROM request WHERE job <> ? AND \
                   job NOT IN (SELECT job FROM decision) \
                   ORDER BY outcome IS NOT NULL, first_seen DESC, job LIMIT -1 OFFSET ?)";
@@ -154,7 +154,8 @@ pub(super) async fn open_request(
     Ok(())
 }
 
-/// The columns that a dataset's mapping makes, if it makes any. One that cannot be read serves no job either.
+/// Returns the columns that a dataset's mapping derives, if any. An unreadable mapping is skipped, since no job can use
+/// it.
 fn made_columns(row: &DatasetRow) -> Option<(String, MadeColumns)> {
     let text = row.source.mapping.as_deref().filter(|text| text.contains("columns"))?;
     let mapping = Mapping::parse(text).ok()?;
@@ -181,7 +182,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Everything that was decided so far.
+    /// Loads the consent state.
     ///
     /// # Errors
     /// From the database, or if a row was not written by this software.
@@ -255,8 +256,8 @@ impl Storage {
         Ok(requests(sqlx::query_as(select).fetch_all(&self.pool).await?))
     }
 
-    /// Jobs that ran here whose requests have made room for newer ones, by the beginning of their hashes. Nobody knows any
-    /// more when they were first offered.
+    /// Returns the jobs with this hash prefix whose requests were deleted to make room. Their time of first offer is
+    /// unknown.
     ///
     /// # Errors
     /// From the database.
@@ -274,7 +275,7 @@ impl Storage {
         Ok(sqlx::query_scalar("SELECT highest FROM clock").fetch_optional(&self.pool).await?)
     }
 
-    /// Notes a time that was seen; an earlier one changes nothing.
+    /// Records an observed time, unless a later one is stored.
     ///
     /// # Errors
     /// From the database.
@@ -283,7 +284,7 @@ impl Storage {
         saw(&mut connection, at).await
     }
 
-    /// Forgets the highest time and takes this one: for an operator who knows that it was wrong.
+    /// Overwrites the latest observed time, when an operator knows that it was wrong.
     ///
     /// # Errors
     /// From the database.
@@ -292,7 +293,7 @@ impl Storage {
         Ok(())
     }
 
-    /// What versions of datasets depend on besides their bytes. Never leaves.
+    /// Returns the secret salt of dataset versions, which never leaves the node.
     ///
     /// # Errors
     /// From the database.

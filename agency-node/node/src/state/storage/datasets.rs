@@ -1,4 +1,4 @@
-//! Registered datasets: which file, and how its records are read, as text that only `records` understands.
+//! Stores registered datasets: their paths, formats and mappings, which `records` interprets.
 
 use tributary_files::Flush;
 use tributary_ledger::Entry;
@@ -13,7 +13,7 @@ pub struct DatasetRow {
     pub name: String,
     /// The file.
     pub path: String,
-    /// The public constant N_i.
+    /// The declared, public record count N_i.
     pub declared_records: u64,
     /// Hash of the file's bytes at registration, hex; `None` if version 0.1 registered it. Never
     /// leaves the agency.
@@ -32,8 +32,8 @@ pub struct Source {
 }
 
 impl Storage {
-    /// Registers a dataset with its account: both, or neither. Without an entry if the book has one
-    /// already.
+    /// Registers a dataset atomically with its budget ledger entry. `entry` is `None` if the ledger already has the
+    /// account.
     ///
     /// # Errors
     /// From the database, also if the name is taken.

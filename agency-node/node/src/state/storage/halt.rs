@@ -1,5 +1,5 @@
-//! Why this node stays away from the aggregator until somebody acts: one row, which outlasts retries and restarts. And the
-//! budget books that are no reason.
+//! Stores the halt in one row that survives retries and restarts, and the heads of absorbed budget ledgers, which cause
+//! no halt.
 
 use sqlx::Row;
 use tributary_ledger::{Entry, Head};
@@ -9,14 +9,14 @@ use crate::state::anchor::head_after;
 use crate::state::halt::Halt;
 
 impl Storage {
-    /// Whether this node stays away, or somebody has acted; `None` is the usual state.
+    /// Returns the active or resolved halt. Normally there is none.
     ///
     /// # Errors
     /// From the database.
     pub async fn halt(&self) -> Result<Option<Halt>, StorageError> {
         let select = sqlx::query("SELECT why, entries, mark FROM halt");
         let Some(row) = select.fetch_optional(&self.pool).await? else { return Ok(None) };
-        let corrupt = || StorageError::Corrupt("reason to stay away".into());
+        let corrupt = || StorageError::Corrupt("halt reason".into());
         let (entries, mark): (Option<i64>, Option<Vec<u8>>) = (row.try_get(1)?, row.try_get(2)?);
         Ok(Some(Halt {
             why: row.try_get(0)?,
@@ -25,7 +25,7 @@ impl Storage {
         }))
     }
 
-    /// Keeps it in the place of what was there; `None` ends it.
+    /// Replaces the halt. `None` clears it.
     ///
     /// # Errors
     /// From the database.
@@ -45,7 +45,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Keeps where another budget book stood after each of its entries: they count here from now on.
+    /// Stores every head of an absorbed budget ledger.
     ///
     /// # Errors
     /// From the database.
@@ -61,7 +61,7 @@ impl Storage {
         Ok(all.commit().await?)
     }
 
-    /// Where the budget books stood that count here, this one among them, when they were so long.
+    /// Returns the heads at `length` of this ledger and of all absorbed ones.
     ///
     /// # Errors
     /// As [`Storage::book_head`].
@@ -73,7 +73,7 @@ impl Storage {
         Ok(others.chain(self.book_head(length).await?).collect())
     }
 
-    /// Where the budget book ended when it was so long; `None` if it never was.
+    /// Returns this ledger's head at `length`, or `None` if it is shorter.
     ///
     /// # Errors
     /// From the database, or if the line is not an entry.
@@ -84,7 +84,7 @@ impl Storage {
         let select = sqlx::query("SELECT line FROM book WHERE sequence = ?").bind(at);
         let Some(row) = select.fetch_optional(&self.pool).await? else { return Ok(None) };
         let entry: Entry = serde_json::from_str(&row.try_get::<String, _>(0)?)
-            .map_err(|e| StorageError::Corrupt(format!("budget book entry {at}: {e}")))?;
+            .map_err(|e| StorageError::Corrupt(format!("budget ledger entry {at}: {e}")))?;
         Ok(Some(head_after(&entry)))
     }
 }

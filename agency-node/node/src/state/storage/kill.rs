@@ -1,5 +1,5 @@
-//! A real process with the real database, killed with SIGKILL over and over: what it said on its
-//! standard output (its wire) after a charge is charged in the book that the next one finds.
+//! Repeatedly kills a real process with SIGKILL. Everything that it printed after a charge, which stands for sending,
+//! must be charged in the ledger that the next process finds.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -29,7 +29,7 @@ async fn stored(dir: &Path) -> (Storage, Vec<Entry>) {
     (storage, entries)
 }
 
-/// Charges, writes, sends, notes, until somebody kills it.
+/// Charges, persists, sends and marks attempts until the process is killed.
 async fn charge_for_ever(dir: &Path) {
     let (storage, entries) = stored(dir).await;
     let (mut book, identity) = (Book::replay(&entries).unwrap(), identity());
@@ -80,7 +80,7 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let mut count = 0;
         for line in lines.map_while(Result::ok) {
-            // The harness may put its own words before the first.
+            // The test harness may prefix the first line.
             let Some((_, round)) = line.split_once("left ") else { continue };
             left.push(round.trim().parse::<u32>().unwrap());
             count += 1;

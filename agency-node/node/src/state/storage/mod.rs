@@ -1,8 +1,8 @@
-//! Durable state of a node: one SQLite file in WAL mode, every commit synced, and the heads of the
-//! budget book and of the audit record in files beside it.
+//! A node's durable state: one SQLite file in WAL mode with every commit synced, and the head files of the budget
+//! ledger and audit log.
 //!
-//! Opaque to meaning: it keeps lines and bytes. A write that fails (disk full, read-only) is an
-//! error that stops the node before anything is sent.
+//! This module stores lines and bytes without interpreting them. A failed write, such as on a full or read-only disk,
+//! stops the node before anything is sent.
 
 mod advice;
 mod audit;
@@ -49,27 +49,27 @@ pub use studies::StudyRow;
 pub use withdrawn::WithdrawnRow;
 pub use write::{Durable, Write};
 
-/// Values in pieces: a certified state, the state that a job begins with, and what this agency keeps for itself.
+/// Names of the values that are stored in chunks: the certified state, the initial state and the client state.
 const STATE: &str = "state";
 const START: &str = "start";
 const OWN: &str = "own";
 
-/// Durable state.
+/// The node's state database.
 #[derive(Debug, Clone)]
 pub struct Storage {
     pool: SqlitePool,
     anchor: Anchor,
     audit_head: HeadFile,
-    /// Signs entries of the audit record.
+    /// Signs entries of the audit log.
     signer: Option<Arc<Identity>>,
-    /// Longest piece of a large value, bytes.
+    /// Maximum chunk size of a large value, in bytes.
     piece: usize,
 }
 
-/// The database refused or failed.
+/// A failure of the durable state.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The database.
+    /// A database error.
     #[error(
         "state database: {0}; nothing was sent that is not recorded. {advice}",
         advice = advice::advice(.0)
@@ -81,21 +81,21 @@ pub enum StorageError {
     /// A stored value is not what this software writes.
     #[error("state database: corrupt {0}; restore it from a backup")]
     Corrupt(String),
-    /// The budget book is not the newest, or its head cannot be written down.
+    /// The budget ledger is outdated, or its head cannot be written.
     #[error(transparent)]
     Anchor(#[from] AnchorError),
-    /// The audit record is not the newest, or its head cannot be written down.
+    /// The audit log is outdated, or its head cannot be written.
     #[error(transparent)]
     AuditHead(#[from] HeadError),
-    /// A gap where there is none.
-    #[error("the audit record is whole: there is nothing to recover")]
+    /// Recovery was requested for a complete audit log.
+    #[error("the audit log is complete: there is nothing to recover")]
     AuditWhole,
-    /// An entry of the audit record without the node's signing key.
-    #[error("an entry of the audit record needs the node's signing key, and it cannot be read")]
+    /// An audit event cannot be written without the node's signing key.
+    #[error("an entry of the audit log needs the node's signing key, and it cannot be read")]
     NoSigner,
 }
 
-// Said in full by the message: a source beside it would be said a second time.
+// No `#[from]`: the message already includes the error, so a source would repeat it.
 impl From<sqlx::Error> for StorageError {
     fn from(error: sqlx::Error) -> Self {
         Self::Database(error)
@@ -110,13 +110,13 @@ impl From<sqlx::migrate::MigrateError> for StorageError {
 
 impl Storage {
     /// Opens the file in the data directory, makes it if absent, and brings its schema up to date.
-    /// Whether its book is the newest is [`Storage::check_anchor`]'s to say.
+    /// [`Storage::check_anchor`] checks whether its budget ledger is up to date.
     ///
     /// # Errors
     /// If it cannot be opened or written, or its schema is newer than this software.
     pub async fn open(data_dir: &Path) -> Result<Self, StorageError> {
         let path = data_dir.join(FILE);
-        // Before SQLite does, so that its owner alone can read it.
+        // Create the file before SQLite does, so that only its owner can read it.
         tributary_files::open_private(&path)
             .map_err(|e| StorageError::Database(sqlx::Error::Io(e)))?;
         let options = SqliteConnectOptions::new()
@@ -125,17 +125,17 @@ impl Storage {
             .journal_mode(SqliteJournalMode::Wal)
             .synchronous(SqliteSynchronous::Full)
             .busy_timeout(Duration::from_secs(20));
-        // One connection for good: `data_version` compares what one and the same connection has seen.
+        // Keep one permanent connection, because `data_version` is only comparable within a connection.
         let pool =
             SqlitePoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
-        // A file's connection does not break while it rests, and each test of it is two switches of threads.
+        // An idle file connection does not break, and each liveness test costs two thread switches.
         let pool = pool.test_before_acquire(false).connect_with(options).await?;
         database::migrator(schema::STEPS).run(&pool).await?;
         let (anchor, audit_head) = (Anchor::in_dir(data_dir), HeadFile::in_dir(data_dir));
         Ok(Self { pool, anchor, audit_head, signer: None, piece: pieces::PIECE })
     }
 
-    /// With the key that signs entries of the audit record.
+    /// Sets the key that signs audit events.
     #[must_use]
     pub fn with_signer(self, signer: Option<Arc<Identity>>) -> Self {
         Self { signer, ..self }
@@ -146,9 +146,9 @@ impl Storage {
         self.anchor.path().parent().unwrap_or(Path::new("."))
     }
 
-    /// Closes the file, with all that was written in it and nothing beside it.
+    /// Checkpoints the write-ahead log and closes the database.
     pub async fn close(&self) {
-        // What cannot be moved now stays where it is and is read again.
+        // If the checkpoint fails, the log remains and is replayed at the next open.
         let _ = sqlx::query("PRAGMA wal_checkpoint(TRUNCATE)").execute(&self.pool).await;
         self.pool.close().await;
     }
@@ -163,7 +163,7 @@ impl Storage {
 
     /// The job with this hash, hex; without one, those in progress.
     async fn jobs(&self, hash: Option<&str>) -> Result<Vec<StoredJob>, StorageError> {
-        // One moment, also beside a daemon that writes the next state.
+        // Read from one snapshot, because a daemon may be writing the next state.
         let mut all = self.pool.begin().await?;
         let select = "SELECT manifest, epoch, state, certificate, answered_epoch, answered_restart, own, hash, start, \
                       held_out FROM job WHERE coalesce(hash = ?, outcome IS NULL) ORDER BY rowid";
@@ -193,12 +193,12 @@ impl Storage {
     }
 }
 
-/// A number as SQLite takes it.
+/// Converts a number to SQLite's signed integer type.
 fn signed(number: u64, what: &str) -> Result<i64, StorageError> {
     i64::try_from(number).map_err(|_| StorageError::Corrupt(what.to_owned()))
 }
 
-/// The value behind a first piece, if there is one.
+/// Reads a chunked value, given its first chunk.
 async fn whole(
     from: &mut SqliteConnection,
     of: (&str, &str),

@@ -1,4 +1,4 @@
-//! What is stored of the models of jobs, in progress or over.
+//! Reads the stored models of running and finished jobs.
 
 use super::{Storage, StorageError};
 use crate::engine::StoredJob;
@@ -27,7 +27,7 @@ impl Storage {
         Ok(rows.into_iter().map(row).collect())
     }
 
-    /// What a model is made from, by the job's hash, hex.
+    /// Returns the stored state of a job (hex hash), from which its model is built.
     ///
     /// # Errors
     /// From the database.

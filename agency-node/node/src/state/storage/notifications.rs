@@ -1,4 +1,4 @@
-//! For which requests a data steward's approval was asked, and which jobs still wait.
+//! Tracks which requests need a data steward, and which have been notified.
 
 use hex::FromHex as _;
 use tributary_wire::limits::MAX_WAITING_JOBS;
@@ -6,8 +6,8 @@ use tributary_wire::limits::MAX_WAITING_JOBS;
 use super::{Storage, StorageError};
 
 impl Storage {
-    /// Notes that a data steward's approval was asked for a job or a study (its hash, hex); says whether that is news.
-    /// Where an approval has ended it is, and the operator's program hears of it again.
+    /// Marks a job or study (hex hash) as needing a steward, and returns whether that is a change. After an approval
+    /// expires it is, so the hook runs again.
     ///
     /// # Errors
     /// From the database.
@@ -17,7 +17,7 @@ impl Storage {
         self.change_either([job, study], hash).await
     }
 
-    /// Notes that nobody has to decide about a job or a study (its hash, hex) as things are; says whether that is news.
+    /// Marks a job or study (hex hash) as needing no decision, and returns whether that is a change.
     ///
     /// # Errors
     /// From the database.
@@ -27,7 +27,7 @@ impl Storage {
         self.change_either([job, study], hash).await
     }
 
-    /// Changes the job or the study that has this hash; says whether there was something to change.
+    /// Updates the job or study with this hash, and returns whether a row changed.
     async fn change_either(
         &self,
         updates: [&'static str; 2],
@@ -51,8 +51,7 @@ impl Storage {
         Ok(sqlx::query_scalar(select).fetch_all(&self.pool).await?)
     }
 
-    /// Jobs that wait for a data steward and of which the operator's program has yet to hear, the oldest first: hash
-    /// and manifest of each.
+    /// Returns the hash and manifest of each pending job for which the hook has not run, oldest first.
     ///
     /// # Errors
     /// From the database.
@@ -62,7 +61,7 @@ impl Storage {
         Ok(sqlx::query_as(select).fetch_all(&self.pool).await?)
     }
 
-    /// Notes that the operator's program has heard of a job or a study.
+    /// Records that the hook has run for a job or study.
     ///
     /// # Errors
     /// From the database.
@@ -143,7 +142,7 @@ mod tests {
         storage.persist(&requested).await.unwrap();
         storage.mark_steward_asked("j").await.unwrap();
         storage.mark_notified("j").await.unwrap();
-        // Whatever somebody decides.
+        // This holds for any decision.
         let decision = Decision::Denied { by: "joe".into(), at, reason, message: None };
         let mut connection = storage.pool.acquire().await.unwrap();
         let change = Change::Decide { job: "j", decision: &decision };
@@ -157,12 +156,12 @@ mod tests {
         assert!(storage.mark_steward_asked("j").await.unwrap());
         assert_eq!(storage.not_notified().await.unwrap().len(), 1);
         assert_eq!(storage.waiting_for_steward().await.unwrap(), ["j"]);
-        // Another policy asks nobody.
+        // A different policy requires no approval.
         assert!(storage.mark_steward_not_asked("j").await.unwrap());
         assert_eq!(storage.unanswered().await.unwrap(), 0);
     }
 
-    /// A node can be killed between the database and the book's head outside it, or be unable to write the head.
+    /// A node may be killed between the commit and the head file's write, or that write may fail.
     #[tokio::test]
     async fn a_job_whose_end_is_in_the_database_waits_for_nobody() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Data stewards' passkeys, and who asks for each request: rows in, rows out.
+//! Stores data stewards' passkeys and the requester of each request.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ const MAX_PENDING: i64 = 10;
 /// A passkey that the operator has registered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PasskeyRow {
-    /// Whose it is.
+    /// The steward who owns the passkey.
     pub steward: String,
     /// The passkey.
     pub passkey: Passkey,
@@ -67,7 +67,7 @@ impl Storage {
         rows.iter().map(|text| from_json(text)).collect()
     }
 
-    /// Stores who asks for a job or a study, if that is among the requests. Nothing is written where it is known already.
+    /// Stores the requester of a known job or study, unless it is already stored.
     ///
     /// # Errors
     /// From the database.
@@ -86,7 +86,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Who asks, by the hash of the job or study.
+    /// Returns the requesters, by job or study hash.
     ///
     /// # Errors
     /// From the database, or if a row was not written by this software.

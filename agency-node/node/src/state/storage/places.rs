@@ -1,4 +1,4 @@
-//! The audit record as the source of `[[follow]]`, and how far each target has been told of it.
+//! Provides the audit log as the source of `[[follow]]` notifications, and stores each target's cursor.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ impl Source for Storage {
             None => sqlx::query("DELETE FROM follow_place WHERE target = ?").bind(target),
             Some(place) => {
                 let insert = "INSERT OR REPLACE INTO follow_place (target, place) VALUES (?, ?)";
-                sqlx::query(insert).bind(target).bind(signed(place, "place in the record")?)
+                sqlx::query(insert).bind(target).bind(signed(place, "notification cursor")?)
             }
         };
         set.execute(&self.pool).await.map_err(StorageError::from)?;

@@ -1,4 +1,4 @@
-//! The rows that each of the engine's records changes, within its caller's transaction.
+//! Applies the engine's state changes to the database, within the caller's transaction.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_daemon::database::pieces;
@@ -7,7 +7,7 @@ use super::book::insert_entry;
 use super::{Change, OWN, START, STATE, StorageError, consent, signed, studies};
 use crate::engine::Record;
 
-/// `piece`: bytes of the longest piece of a large value.
+/// Applies one state change. `piece` is the maximum chunk size of a large value, in bytes.
 pub(super) async fn apply(
     to: &mut SqliteConnection,
     record: &Record,
@@ -41,7 +41,7 @@ pub(super) async fn apply(
                 Some(own) => Some(pieces::write(to, (job, OWN), &own.0, piece).await?),
                 None => None,
             };
-            // Whoever has a certified state needs no other to begin with.
+            // A certified state supersedes the initial state.
             pieces::forget(to, (job, START)).await?;
             let update = "UPDATE job SET state = ?, certificate = ?, own = COALESCE(?, own), \
                           start = NULL WHERE hash = ?";
@@ -73,11 +73,11 @@ pub(super) async fn apply(
             if !keeps {
                 pieces::forget(to, (job, OWN)).await?;
             }
-            // No later hello names the job, so nobody would close its request.
+            // Close the request now, because no later hello frame names the job.
             let close = sqlx::query("UPDATE request SET outcome = ? WHERE job = ?");
             close.bind(outcome).bind(job).execute(&mut *to).await?;
-            // The keys of a job that is over are of no further use to anybody honest, nor is what
-            // it derived from records, unless that is this agency's part of the model.
+            // Erase the keys, which have no further legitimate use. Also erase the client state, unless it is this
+            // agency's part of the model.
             let over = "UPDATE job SET outcome = ?, epoch = NULL, start = NULL, \
                         own = CASE WHEN ? THEN own END WHERE hash = ?";
             sqlx::query(over).bind(outcome).bind(keeps).bind(job)
@@ -86,13 +86,13 @@ pub(super) async fn apply(
             return consent::open_request(to, (job, manifest), at).await;
         }
         Record::RequestClosed { job, outcome } => {
-            // Of a job that has ended here the outcome is known.
+            // Keep the recorded outcome of a job that ended at this node.
             let update = "UPDATE request SET outcome = ? WHERE job = ? AND (outcome IS NULL OR \
                           NOT EXISTS (SELECT 1 FROM job WHERE job.hash = request.job))";
             sqlx::query(update).bind(outcome).bind(job)
         }
         Record::Pinned(row) => {
-            // What the operator pinned meanwhile stays.
+            // Keep a key that the operator has pinned in the meantime.
             let insert =
                 "INSERT OR IGNORE INTO peer (agency, fingerprint, how, added) VALUES (?, ?, ?, ?)";
             let insert = sqlx::query(insert).bind(&row.agency).bind(&row.fingerprint);

@@ -1,11 +1,11 @@
-//! Which datasets no new job may use.
+//! Stores the retired datasets, which no new job may use.
 
 use std::collections::BTreeMap;
 
 use super::{Storage, StorageError};
 
 impl Storage {
-    /// Retired datasets, each with the time since when it is, RFC 3339.
+    /// Returns the retired datasets with their retirement times, in RFC 3339 format.
     ///
     /// # Errors
     /// From the database.
@@ -15,7 +15,7 @@ impl Storage {
         Ok(rows.into_iter().collect())
     }
 
-    /// Retires a dataset from a time on, or takes that back. Once more changes nothing.
+    /// Retires a dataset, or reinstates it if `since` is `None`. The call is idempotent.
     ///
     /// # Errors
     /// From the database.

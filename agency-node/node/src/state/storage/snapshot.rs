@@ -1,4 +1,4 @@
-//! A copy of the whole state for a backup, while the daemon goes on.
+//! Copies the database for a backup while the daemon runs.
 
 use std::path::Path;
 
@@ -8,14 +8,14 @@ use tributary_daemon::database;
 use super::{Storage, StorageError};
 
 impl Storage {
-    /// Writes a consistent copy into a new file, and checks it. Keys of jobs are not in it: an older state that had
-    /// them could send a second vector where one has left.
+    /// Writes a consistent copy to a new file and checks it. The jobs' keys are removed, because an older state with
+    /// them could send a second vector for the same attempt.
     ///
     /// # Errors
     /// If there is such a file already, or it cannot be written.
     pub async fn snapshot(&self, path: &Path) -> Result<(), StorageError> {
         database::copy(&self.pool, path).await?;
-        // What is deleted is overwritten.
+        // Overwrite deleted content.
         let copy = SqliteConnectOptions::new().filename(path).pragma("secure_delete", "on");
         let pool = SqlitePoolOptions::new().max_connections(1).connect_with(copy).await?;
         sqlx::query("UPDATE job SET epoch = NULL").execute(&pool).await?;

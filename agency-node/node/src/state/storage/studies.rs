@@ -21,16 +21,15 @@ pub struct StudyRow {
 }
 
 impl StudyRow {
-    /// The study, if this software can read it and its hash is that of the row: what was approved holds, whatever is
-    /// stored.
+    /// Parses the study. Returns `None` if it is unreadable or does not match the row's hash, so that a modified row
+    /// cannot change what was approved.
     pub fn read(&self) -> Option<Study> {
         let is_it = study_digest(self.text.as_bytes()).to_string() == self.hash;
         Study::from_canonical(&self.text).ok().filter(|_| is_it)
     }
 }
 
-/// Takes studies away that have ended, with the one decision that says so. Those stay about which somebody here has decided
-/// meanwhile.
+/// Deletes ended studies together with the decision that ended them. A study with any other decision is kept.
 pub(super) async fn forget(
     to: &mut SqliteConnection,
     studies: &[String],
@@ -46,7 +45,7 @@ pub(super) async fn forget(
     Ok(())
 }
 
-/// Keeps a study; one that is known changes nothing. Those go about which nobody has decided and whose last day is over.
+/// Stores a study unless it exists, and deletes expired studies without a decision.
 pub(super) async fn keep(
     to: &mut SqliteConnection,
     (hash, text): (&str, &str),
@@ -73,14 +72,13 @@ impl Storage {
         Ok(rows.into_iter().map(study).collect())
     }
 
-    /// The same by their hashes. One that this software cannot read is not known: nothing runs under it.
+    /// Returns the studies by hash. An unreadable one is omitted, so no job runs under it.
     pub(super) async fn known_studies(&self) -> Result<BTreeMap<String, Study>, StorageError> {
         let known = |row: StudyRow| row.read().map(|study| (row.hash, study));
         Ok(self.studies().await?.into_iter().filter_map(known).collect())
     }
 
-    /// Studies that wait for a data steward and of which the operator's program has yet to hear, the oldest first: hash
-    /// and text of each.
+    /// Returns the hash and text of each pending study for which the hook has not run, oldest first.
     ///
     /// # Errors
     /// From the database.

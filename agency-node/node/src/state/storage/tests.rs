@@ -1,4 +1,4 @@
-//! What is stored comes back: after reopening, from older databases, and all of it or nothing.
+//! Tests that stored state survives reopening and migration, and that writes are atomic.
 
 use tributary_ledger::Entry;
 
@@ -61,7 +61,7 @@ async fn jobs_and_datasets_survive_reopening() {
     let left = left.fetch_one(&storage.pool).await.unwrap();
     assert!(left.get::<bool, _>(0), "nothing of it is kept");
     assert_eq!(storage.book_lines().await.unwrap().len(), 3);
-    // A job that ended does not come back, whatever asks for it.
+    // A finished job can never be accepted again.
     assert!(storage.persist(&accepted(3, "j")).await.is_err());
     assert!(storage.open_jobs().await.unwrap().is_empty());
 }
@@ -193,10 +193,10 @@ async fn a_job_and_its_reservation_are_durable_together_or_not_at_all() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
     storage.persist(&accepted(0, "j")).await.unwrap();
-    // The entry's number is taken: the job must not be there without it.
+    // The ledger entry's number is taken, so the job must not be stored either.
     assert!(storage.persist(&accepted(0, "k")).await.is_err());
     storage.persist(&accepted(1, "k")).await.unwrap();
-    // The job is there already: its second reservation must not be.
+    // The job already exists, so its second reservation must not be stored.
     assert!(storage.persist(&accepted(2, "k")).await.is_err());
     assert_eq!(storage.book_lines().await.unwrap().len(), 2);
 }
@@ -233,7 +233,7 @@ async fn a_request_does_not_stay_open_whose_job_is_over() {
     persist(Record::Accepted { entry: None, job: job.clone(), manifest }).await;
     let outcome = "completed".to_owned();
     persist(Record::Ended { entry: None, job, outcome, keeps: false }).await;
-    // The job of the other one ended in a state that was lost: only the book knows of it.
+    // The other job ended in a state that was lost, so only the ledger records it.
     persist(requested("here")).await;
     persist(requested("lost")).await;
     assert_eq!(outcomes().await, [None, None]);

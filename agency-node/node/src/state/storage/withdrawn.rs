@@ -1,4 +1,4 @@
-//! Datasets that are withdrawn for good. A row is written with its entry of the audit record and never changes.
+//! Stores permanently withdrawn datasets. Each row is written with its audit event and never changes.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +13,14 @@ use super::{Storage, StorageError};
 /// A withdrawn dataset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WithdrawnRow {
-    /// What others are told.
+    /// The signed withdrawal that is sent to the aggregator.
     pub withdrawal: Withdrawal,
-    /// Why. Stays here.
+    /// The reason, which stays at the agency.
     pub reason: String,
 }
 
 impl WithdrawnRow {
-    /// Since when, RFC 3339.
+    /// Returns the time of withdrawal, in RFC 3339 format.
     pub fn since(&self) -> String {
         utc(self.withdrawal.unix_seconds)
     }

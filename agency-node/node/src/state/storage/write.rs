@@ -1,5 +1,5 @@
-//! Writing what the engine wants kept: any number of records and audit entries in one transaction, then the heads of
-//! the budget book and of the audit record in their files.
+//! Writes state changes and audit events in one transaction, and then updates the head files of the budget ledger and
+//! audit log.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_files::Flush;
@@ -10,27 +10,27 @@ use crate::book::entry::SENT;
 use crate::engine::Record;
 use crate::state::audit::Event;
 
-/// Something to keep.
+/// An item to persist.
 #[derive(Debug, Clone, Copy)]
 pub enum Write<'a> {
-    /// State.
+    /// A state change.
     Record(&'a Record),
-    /// An entry of the audit record, with its time in RFC 3339.
+    /// An audit event, with its time in RFC 3339 format.
     Audit(&'a str, &'a Event),
 }
 
 impl Write<'_> {
-    /// Whether nothing that leaves depends on it, so that it may be written with the next thing on which something does.
+    /// Returns whether the write can be deferred to the next required transaction, because nothing that is sent depends
+    /// on it.
     ///
-    /// A crash in between is one that came a moment sooner: an attempt is paid for whether it is noted as sent or not,
-    /// and the aggregator hands out state and checkpoint again; the audit record then has the round's release and not its
-    /// certificate. A round on the new state begins with its keys' step,
-    /// which may not wait.
+    /// Losing it is equivalent to a slightly earlier crash. An attempt stays charged whether or not it is marked as
+    /// sent, and the aggregator resends the state and checkpoint. The audit log then has the round's release but not
+    /// its certificate. A round on the new state starts with a key update, which cannot be deferred.
     pub fn may_wait(&self) -> bool {
         match self {
             Self::Record(Record::Book(entry)) => entry.kind == SENT,
             Self::Record(Record::Checkpoint { conflict, .. }) => conflict.is_none(),
-            // What an agency keeps for itself cannot be handed out again.
+            // The aggregator cannot resend a client state.
             Self::Record(Record::State { client_state, .. }) => client_state.is_none(),
             Self::Audit(_, Event::RoundCertified { .. }) => true,
             _ => false,
@@ -52,15 +52,15 @@ impl Write<'_> {
     }
 }
 
-/// Where records become durable.
+/// A store that makes writes durable.
 pub trait Durable: Sync {
-    /// Makes all of them durable, in this order, or none: when this returns `Ok` they survive a crash.
+    /// Persists all writes atomically and in order. Once this returns `Ok`, they survive a crash.
     ///
     /// # Errors
-    /// If it cannot; then nothing that depends on them may be sent or done.
+    /// After a failure, nothing that depends on the writes may be sent or done.
     fn write(&self, writes: &[Write<'_>]) -> impl Future<Output = Result<(), StorageError>> + Send;
 
-    /// Makes a record durable.
+    /// Persists one state change.
     ///
     /// # Errors
     /// As [`Durable::write`].
@@ -68,7 +68,7 @@ pub trait Durable: Sync {
         async move { self.write(&[Write::Record(record)]).await }
     }
 
-    /// Appends an entry to the audit record, durably.
+    /// Persists one audit event.
     ///
     /// # Errors
     /// As [`Durable::write`].
@@ -82,7 +82,7 @@ pub trait Durable: Sync {
 }
 
 impl Storage {
-    /// Appends an entry of the budget book; an existing sequence number is an error.
+    /// Appends an entry of the budget ledger; an existing sequence number is an error.
     ///
     /// # Errors
     /// From the database.
@@ -107,7 +107,7 @@ impl Durable for Storage {
             }
         }
         all.commit().await?;
-        // A head may lag behind its record, never behind an entry on which something depends.
+        // A head file may lag behind its log, but never behind an entry on which something depends.
         let flush = |is_of: fn(&Write<'_>) -> bool| {
             let is_due = writes.iter().any(|write| is_of(write) && !write.may_wait());
             if is_due { Flush::Now } else { Flush::Later }
@@ -146,7 +146,7 @@ mod tests {
         };
         storage.write(&[Write::Record(&first), note, Write::Record(&second), note]).await.unwrap();
         assert_eq!(lengths().await, (2, 2, 2, 2));
-        // The last one is in the book already.
+        // The last entry is already in the ledger.
         let twice = [note, Write::Record(&third), Write::Record(&second)];
         assert!(storage.write(&twice).await.is_err());
         assert_eq!(lengths().await, (2, 2, 2, 2));

@@ -1,4 +1,4 @@
-//! Networks that begin with trained weights, held against the same ones whose weights all travel.
+//! Compares networks that have a base model with identical ones whose weights are all trainable.
 
 use safetensors::Dtype;
 use safetensors::tensor::TensorView;
@@ -10,10 +10,10 @@ use tributary_training::{Rows, Trainer, conformance};
 
 use super::{GraphTrainer, clipped, distance, graph, norm};
 
-/// An odd number, with which parts of a larger tensor begin anywhere in memory: kernels may round by that.
+/// An odd width misaligns row views in memory, which may change how kernels round.
 const WIDTH: usize = 7;
 
-/// A map of so many numbers to three, `leaky_relu`, and a head of two logits.
+/// A linear layer from `WIDTH` values to three, `leaky_relu`, and a head of two logits.
 fn whole() -> Graph {
     let steps = json!([
         { "op": "linear", "x": 0, "weight": "body" },
@@ -34,7 +34,7 @@ fn weights() -> (Vec<f32>, Vec<f32>) {
     (body, (200..206).map(weight).collect())
 }
 
-/// Assets with the body's weights, and the network with its base there; the body is frozen, or trained on from there.
+/// Returns a network whose body is a base model, frozen or fine-tuned, and the assets with its weights.
 fn tuned(folder: &tempfile::TempDir, is_frozen: bool) -> (Graph, Assets) {
     let bytes: Vec<u8> = weights().0.iter().flat_map(|value| value.to_le_bytes()).collect();
     let view = TensorView::new(Dtype::F32, vec![3, WIDTH], &bytes).unwrap();
@@ -68,7 +68,7 @@ fn gradients_are_those_of_the_same_network_with_all_its_weights() {
     let folder = tempfile::tempdir().unwrap();
     let (network, assets) = tuned(&folder, true);
     let mut frozen = GraphTrainer::new(&network, WIDTH, 2, &assets).unwrap();
-    // Twice: the second time from what is kept.
+    // The second pass uses the cache.
     for _ in 0..2 {
         let (found, _) = clipped(&mut frozen, &head, &inputs, &labels, 1e3);
         assert!(distance(&found, &wanted[3 * WIDTH..]) < 1e-6 * norm(&wanted));

@@ -1,4 +1,4 @@
-//! What is left out of a record follows from it and the parameters, and only while the network trains.
+//! Tests that dropout depends only on the record and the parameters, and applies only in training.
 
 use serde_json::json;
 use tributary_data::Assets;
@@ -32,7 +32,7 @@ fn a_repeated_call_leaves_out_the_same_and_the_next_round_something_else() {
     };
     let found = of(&parameters, &rows);
     assert_eq!(found, of(&parameters, &rows));
-    // Each record by itself, and so each of them loses its own numbers.
+    // Each record is computed separately, and has its own dropout mask.
     let alone: Vec<Vec<f64>> = rows.chunks(WIDTH).map(|row| of(&parameters, row)).collect();
     let sum: Vec<f64> = (0..260).map(|at| alone.iter().map(|row| row[at]).sum()).collect();
     assert!(distance(&found, &sum) < 1e-12 * norm(&sum));

@@ -1,4 +1,4 @@
-//! Networks against what PyTorch says about them, the suite, and what no step may do.
+//! Tests of custom networks: comparison with PyTorch, conformance, and isolation of records.
 
 mod base;
 mod dropout;
@@ -55,7 +55,7 @@ fn what_does_not_fit_is_refused() {
     let model = graph(&json!([{ "shape": [1, 3] }]), &steps, &[("w", &[2, 3])]);
     assert!(GraphTrainer::new(&model, 3, 2, &Assets::none()).is_ok());
     for (inputs, outputs, says) in
-        [(4, 2, "takes 3"), (3, 1, "gives 2 numbers, the data need 1"), (3, 3, "gives 2 numbers")]
+        [(4, 2, "takes 3"), (3, 1, "has 2 outputs, but the data need 1"), (3, 3, "has 2 outputs")]
     {
         let error =
             GraphTrainer::new(&model, inputs, outputs, &Assets::none()).unwrap_err().to_string();
@@ -70,13 +70,14 @@ fn numbers_are_learned_from_the_rows_themselves() {
     let steps = json!([{ "op": "linear", "x": 0, "weight": "w" }]);
     let model = graph(&json!([{ "shape": [1, 2] }]), &steps, &[("w", &[1, 2])]);
     let model = Graph { target: Some(Target::Features), ..model };
-    for (inputs, says) in [(2, "gives 1 numbers, the data need 0"), (4, "the data need 2")] {
+    for (inputs, says) in [(2, "has 1 outputs, but the data need 0"), (4, "the data need 2")] {
         let error = GraphTrainer::new(&model, inputs, 0, &Assets::none()).unwrap_err().to_string();
         assert!(error.contains(says), "{error}");
     }
     let mut trainer = GraphTrainer::new(&model, 3, 0, &Assets::none()).unwrap();
     assert_eq!((trainer.outputs(), trainer.window_tokens()), (0, 1));
-    // The answer is 0 and the third number 3: twice the difference times each input, whatever the label.
+    // The prediction is 0 and the target (the third value) is 3. The gradient is twice the error times each input,
+    // regardless of the label.
     let (parameters, row) = ([0.5, -1.0], [2.0, 1.0, 3.0]);
     let wanted = vec![-12.0, -6.0];
     for label in [0.0, 1.0] {
@@ -91,7 +92,7 @@ fn numbers_are_learned_from_the_rows_themselves() {
     assert!(losses[1].nats.is_nan() && trainer.predict(&parameters, rows).is_err());
 }
 
-/// A token that the table does not have would end the pass of a whole microbatch, and tell that it was there.
+/// An out-of-range token would abort the whole microbatch, and so reveal its presence.
 #[test]
 fn a_row_number_that_no_table_has_adds_exact_zeros() {
     let steps = json!([

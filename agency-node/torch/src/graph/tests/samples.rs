@@ -1,4 +1,4 @@
-//! Every step against PyTorch: what `tests/graphs.py` wrote once.
+//! Compares every step with PyTorch results that `tests/graphs.py` recorded.
 
 use serde_json::Value;
 use tch::{Device, Kind};
@@ -52,7 +52,7 @@ impl Sample {
         made.unwrap_or_else(|error| panic!("{}: {error}", self.name))
     }
 
-    /// Probabilities; of numbers that are learned the mean squared error of each row.
+    /// Returns probabilities, or each row's mean squared error for a regression network.
     fn said(&self, trainer: &mut GraphTrainer, rows: Rows<'_>) -> Vec<f64> {
         if self.model.target.is_none() {
             let probabilities = trainer.predict(&self.parameters, rows).unwrap();
@@ -107,7 +107,7 @@ fn answers_and_gradients_are_pytorchs() {
     }
 }
 
-/// Whatever a step does, other records must not change a bit of what is made of one.
+/// For every step, a record's result must be bit-identical whatever the other records are.
 #[test]
 fn no_step_lets_rows_see_each_other() {
     for sample in samples() {

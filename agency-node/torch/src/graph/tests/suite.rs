@@ -1,4 +1,4 @@
-//! The conformance suite over small networks, each of which takes another way.
+//! The conformance suite over small networks, each of which exercises a different code path.
 
 use serde_json::json;
 use tributary_data::Assets;
@@ -9,8 +9,8 @@ use tributary_training::{Trainer, conformance};
 use super::{GraphTrainer, graph};
 use crate::graph::ways;
 
-/// Two layers, a shortcut around the second one and a bare parameter; what is computed grows with the inputs,
-/// so that there are records of which the network is certain.
+/// Two layers, a shortcut around the second one and a bare parameter; outputs grow with the inputs, so that some
+/// predictions saturate.
 fn network(outputs: u32) -> Graph {
     let steps = json!([
         { "op": "linear", "x": 0, "weight": "a.weight", "bias": "a.bias" },
@@ -33,7 +33,7 @@ fn network(outputs: u32) -> Graph {
     graph(&json!([{ "shape": [1, 5] }]), &steps, &tensors)
 }
 
-/// The same, where one tensor is a map in one place and a bare parameter in another.
+/// A variant that uses one tensor both as a weight matrix and as a bare parameter.
 fn with_mixed_uses() -> Graph {
     let steps = json!([
         { "op": "linear", "x": 0, "weight": "a" },
@@ -46,7 +46,7 @@ fn with_mixed_uses() -> Graph {
     graph(&json!([{ "shape": [1, 5] }]), &steps, &tensors)
 }
 
-/// Two layers without biases: of zeros they make zeros.
+/// Two layers without biases, so that zero inputs give zero outputs.
 fn of_numbers(target: Target, reads: u32, learns: u32) -> Graph {
     let steps = json!([
         { "op": "linear", "x": 0, "weight": "a" },
@@ -74,7 +74,7 @@ fn conforms() {
         (regression, 0),
     ]
     .map(|(model, outputs)| (ModelSpec::Graph(model), 5, outputs));
-    // The others with `cargo xtask test --all`.
+    // `cargo xtask test --all` runs the remaining models.
     let count = if std::env::var_os("TRIBUTARY_ALL").is_some() { models.len() } else { 1 };
     conformance::suite_of_two_ways(
         &|model, inputs, outputs| crate::trainer(model, inputs, outputs, &Assets::none()).unwrap(),

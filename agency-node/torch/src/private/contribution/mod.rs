@@ -1,9 +1,8 @@
-//! The units' gradients by one parameter, made for a few units at a time and held until their weights
-//! are known.
+//! Per-unit gradients of one parameter, computed for a few units at a time and held until their weights are known.
 //!
-//! Several uses of a parameter are summed before the norm. A gradient by a parameter that was used
-//! over positions is really made, in f32, and its norm is the norm of the numbers that are then added:
-//! whatever rounding made of them, they are what is clipped. Knows nothing of clip factors.
+//! All uses of a parameter are summed before the norm. If a parameter is used at several positions, its gradient is
+//! materialised in f32, and the norm is taken of exactly the values that are later added. Rounding therefore cannot
+//! bypass clipping. The caller computes the clip factors.
 
 mod matrix;
 mod product;
@@ -21,12 +20,12 @@ use product::Product;
 use table::Table;
 use vector::Vector;
 
-/// Gradients of the units of a microbatch by one parameter.
+/// Gradients of the units of a microbatch with respect to one parameter.
 pub(crate) trait Contribution {
-    /// Values that are held for each unit.
+    /// Number of values held per unit.
     fn held(&self) -> usize;
 
-    /// Makes the gradients of some units, in place of those before, and adds to `squared` an upper
+    /// Computes the gradients of `units`, replacing the previous ones, and adds to `squared` an upper
     /// bound of their squared L2 norms up to roundings in f64. Not finite where any value is not.
     fn make(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError>;
 
@@ -35,7 +34,7 @@ pub(crate) trait Contribution {
     fn add(&mut self, weights: &[Option<f64>], sum: &mut [f64]);
 }
 
-/// Merges forms by one parameter, at least one.
+/// Merges the gradient forms of one parameter. There must be at least one.
 pub(crate) fn merge(forms: Vec<Form>) -> Result<Box<dyn Contribution>, PrivateError> {
     let (mut lefts, mut rights) = (Vec::new(), Vec::new());
     let (mut indices, mut values) = (Vec::new(), Vec::new());
@@ -73,12 +72,12 @@ pub(crate) fn merge(forms: Vec<Form>) -> Result<Box<dyn Contribution>, PrivateEr
         (Some((left, right)), table, None) => Ok(Box::new(Matrix::new(left, right, table))),
         (None, Some(table), None) => Ok(Box::new(table)),
         _ => {
-            Err(PrivateError::Network("a parameter is used in ways that do not go together".into()))
+            Err(PrivateError::Network("a parameter is used in incompatible ways".into()))
         }
     }
 }
 
-/// Terms of several uses, one after the other.
+/// Concatenates the terms of several uses along the position dimension.
 fn joined(parts: Vec<Tensor>) -> Result<Tensor, PrivateError> {
     match <[Tensor; 1]>::try_from(parts) {
         Ok([one]) => Ok(one),

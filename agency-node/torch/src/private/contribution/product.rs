@@ -1,6 +1,6 @@
 //! Gradients that are one outer product a unit: of linear maps over single vectors.
 //!
-//! They are never made (Goodfellow 2015): the norm is the product of the sides' norms, and the weighted
+//! They are never materialised (Goodfellow 2015): the norm is the product of the sides' norms, and the weighted
 //! sum is one product of matrices in f64, where a product of two f32 is exact.
 
 use std::ops::Range;
@@ -11,7 +11,7 @@ use super::{Contribution, read};
 use crate::private::PrivateError;
 use crate::private::kernels::{add_outer_sums, pack, squared_norm};
 
-/// `left_u right_u^T`, for every unit u.
+/// The outer product `left_u right_u^T` for every unit u.
 pub(super) struct Product {
     left: Vec<f32>,
     right: Vec<f32>,
@@ -31,7 +31,7 @@ impl Product {
         Ok(new)
     }
 
-    /// The sides of the units at hand, one row each.
+    /// Returns the left and right factors of the current units, one row per unit.
     fn sides(&self) -> (&[f32], &[f32]) {
         let Range { start, end } = self.units;
         (
@@ -59,7 +59,7 @@ impl Contribution for Product {
     fn add(&mut self, weights: &[Option<f64>], sum: &mut [f64]) {
         let (left, right) = self.sides();
         let (mut lefts, mut rights) = (Vec::new(), Vec::new());
-        // Both sides: zero times infinity is NaN.
+        // Zero both factors of a skipped unit, because zero times infinity is NaN.
         let weight = |unit: usize| weights.get(unit).copied().flatten();
         pack(left, self.rows, &mut lefts, |unit, v| weight(unit).map_or(0.0, |w| w * f64::from(v)));
         pack(right, self.columns, &mut rights, |unit, v| {

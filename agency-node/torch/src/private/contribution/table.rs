@@ -1,4 +1,4 @@
-//! Gradients by a table of vectors: one row for every index that a unit looked up.
+//! Gradients of an embedding table: one row for each index that a unit looked up.
 
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ pub(super) struct Table {
     values: Tensor,
     terms: usize,
     width: usize,
-    /// Unit (counted from the first at hand) and index of every row that is held.
+    /// For each held row, its unit (relative to the current range) and its table index.
     places: Vec<(usize, usize)>,
     held: Vec<f32>,
     buffer: Vec<f32>,

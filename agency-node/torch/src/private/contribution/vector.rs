@@ -8,7 +8,7 @@ use super::{Contribution, read};
 use crate::private::PrivateError;
 use crate::private::kernels::add_rows;
 
-/// Values that are read at a time: what stays in the cache.
+/// Number of values read at once, chosen to fit the CPU cache.
 const READ: usize = 1 << 16;
 
 /// `sum_t value_t`, for every unit.

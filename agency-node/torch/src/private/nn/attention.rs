@@ -10,7 +10,7 @@ use crate::private::{Parameters, PrivateError, Tape};
 pub struct AttentionOptions {
     /// Width of the sequence; a multiple of `heads`.
     pub width: i64,
-    /// Heads.
+    /// Number of attention heads.
     pub heads: i64,
     /// Whether a position sees only itself and earlier ones.
     pub causal: bool,
@@ -43,7 +43,7 @@ pub struct Rotary {
 }
 
 impl Rotary {
-    /// For `positions` positions and heads of `width` (even), in this kind and there.
+    /// Builds the tables for `positions` positions and heads of even `width`, with the given data type and device.
     ///
     /// # Errors
     /// An odd width, or a failure of libtorch.
@@ -63,7 +63,7 @@ impl Rotary {
         Self::of_frequencies(positions, &frequencies, (kind, device))
     }
 
-    /// The same with an angle per position for each pair of coordinates, `[width / 2]` in f64.
+    /// Builds the tables from each coordinate pair's angle per position, `[width / 2]` in f64.
     ///
     /// # Errors
     /// A failure of libtorch.
@@ -81,10 +81,10 @@ impl Rotary {
         Ok(Self { cos: there([&cos, &cos])?, sin: there([&sin.f_neg()?, &sin])? })
     }
 
-    /// That of the positions from this one on.
+    /// Drops the positions before `first`.
     ///
     /// # Errors
-    /// More than there are, or a failure of libtorch.
+    /// `first` is out of range, or a failure of libtorch.
     pub fn from(self, first: i64) -> Result<Self, PrivateError> {
         let rest = |angles: &Tensor| {
             let length = angles.size().first().copied().unwrap_or(0);
@@ -93,7 +93,7 @@ impl Rotary {
         Ok(Self { cos: rest(&self.cos)?, sin: rest(&self.sin)? })
     }
 
-    /// Turns `[B, heads, T, width]`.
+    /// Applies the rotation to `[B, heads, T, width]`.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.
@@ -111,7 +111,7 @@ impl Attention {
     /// Adds `NAME.q_proj`, `k_proj`, `v_proj` and `o_proj`.
     ///
     /// # Errors
-    /// A width that is not a multiple of the heads, names that are there already, or a failure of
+    /// A width that is not a multiple of the heads, duplicate parameter names, or a failure of
     /// libtorch.
     pub fn new(
         parameters: &mut Parameters,
@@ -124,7 +124,7 @@ impl Attention {
         Self::of([map("q_proj")?, map("k_proj")?, map("v_proj")?, map("o_proj")?], options)
     }
 
-    /// Of query, key, value and output projections that are there already.
+    /// Builds the layer from existing query, key, value and output projections.
     ///
     /// # Errors
     /// A width that is not a multiple of the heads.
@@ -140,7 +140,7 @@ impl Attention {
     }
 
     /// `[B, T, width]`, same shape out. `mask` `[B, 1, 1, T]` (bool, true where a position may be
-    /// seen) hides padding; it does not go with `causal`.
+    /// seen) hides padding; it cannot be combined with `causal`.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.

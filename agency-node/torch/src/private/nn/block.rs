@@ -1,5 +1,5 @@
 //! One block of a transformer: attention and a feed-forward part, each after a normalisation and
-//! added to what it was given (pre-norm).
+//! with a residual connection (pre-norm).
 
 use tch::Tensor;
 
@@ -9,7 +9,7 @@ use crate::private::{Parameters, PrivateError, Tape};
 /// Shape of a block.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct BlockOptions {
-    /// Its attention.
+    /// The attention layer's options.
     pub attention: AttentionOptions,
     /// Inner width of the feed-forward part.
     pub hidden: i64,
@@ -18,7 +18,7 @@ pub struct BlockOptions {
     pub gated: bool,
     /// Root-mean-square normalisation instead of layer normalisation.
     pub rms: bool,
-    /// Added under the root of normalisations.
+    /// The epsilon of the normalisation layers.
     pub eps: f64,
 }
 

@@ -30,7 +30,7 @@ impl Linear {
     /// Adds `NAME.weight` and optionally `NAME.bias`, uniform within `1 / sqrt(inputs)`.
     ///
     /// # Errors
-    /// Names that are there already, or a failure of libtorch.
+    /// Duplicate parameter names, or a failure of libtorch.
     pub fn new(
         parameters: &mut Parameters,
         name: &str,
@@ -50,7 +50,7 @@ impl Linear {
     /// Adds an adapter as `NAME.lora_A.weight` and `NAME.lora_B.weight` and freezes the rest.
     ///
     /// # Errors
-    /// A rank below 1, names that are there already, or a failure of libtorch.
+    /// A rank below 1, duplicate parameter names, or a failure of libtorch.
     pub fn adapt(
         &mut self,
         parameters: &mut Parameters,

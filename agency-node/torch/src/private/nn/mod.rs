@@ -1,7 +1,7 @@
 //! Layers made of the tape's operations: linear maps with adapters, normalisation, attention, and
 //! the block of a transformer.
 //!
-//! What a network of transformers needs, in the names of the field. Knows nothing of clipping.
+//! This module is independent of clipping.
 
 mod attention;
 mod block;
@@ -17,12 +17,12 @@ use tch::{Kind, Tensor};
 
 use super::PrivateError;
 
-/// Values of a tensor that libtorch's elementwise functions take at a time, on any processor, or a multiple
-/// of it. What is left over at the end goes through other instructions, which may round otherwise.
+/// A multiple of the SIMD block size of libtorch's elementwise functions on every processor. A tensor's remaining
+/// values take a different code path, which may round differently.
 pub(crate) const VALUES: i64 = 64;
 
 /// Cross-entropy of each row `[B]`, summed over its positions: logits `[B, ..., classes]`, targets
-/// `[B, ...]` (i64); positions with the target -100 count nothing.
+/// `[B, ...]` (i64); positions with the target -100 are ignored.
 ///
 /// # Errors
 /// Shapes that do not fit, or a failure of libtorch.
@@ -46,7 +46,7 @@ pub fn cross_entropy(logits: &Tensor, targets: &Tensor) -> Result<Tensor, Privat
     }
 }
 
-/// Loss of each row `[B]` by its label `[B]` (i64, -100 where a row counts nothing): binary
+/// Loss of each row `[B]` by its label `[B]` (i64, -100 for ignored rows): binary
 /// cross-entropy of one logit, or cross-entropy over several; logits `[B, outputs]`.
 ///
 /// # Errors
@@ -55,8 +55,7 @@ pub fn label_loss(logits: &Tensor, labels: &Tensor) -> Result<Tensor, PrivateErr
     if logits.size().last().is_some_and(|outputs| *outputs > 1) {
         return cross_entropy(logits, labels);
     }
-    // The last few values of a tensor may go through other instructions than those before, with another
-    // last bit: filled up, so that none of the rows is among them.
+    // A tensor's tail may be rounded differently. Pad to whole SIMD blocks, so that no row is in the tail.
     let rows = labels.numel() as i64;
     let missing = (VALUES - rows % VALUES) % VALUES;
     let filled = |values: &Tensor| values.f_constant_pad_nd([0, missing]);

@@ -29,7 +29,7 @@ impl Norm {
     /// Adds `NAME.weight` (ones) and `NAME.bias` (zeros).
     ///
     /// # Errors
-    /// Names that are there already, or a failure of libtorch.
+    /// Duplicate parameter names, or a failure of libtorch.
     pub fn layer(
         parameters: &mut Parameters,
         name: &str,
@@ -44,7 +44,7 @@ impl Norm {
     /// Adds `NAME.weight` (ones).
     ///
     /// # Errors
-    /// A name that is there already, or a failure of libtorch.
+    /// A duplicate parameter name, or a failure of libtorch.
     pub fn rms(
         parameters: &mut Parameters,
         name: &str,

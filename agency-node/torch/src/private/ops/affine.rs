@@ -1,7 +1,7 @@
 //! Normalisation over the last dimension, with scale and shift.
 //!
-//! The gradient of a row by the scale is `sum_t g_t * n_t` with the normalised input n, by the
-//! shift `sum_t g_t`.
+//! The gradient of a row with respect to the scale is `sum_t g_t * n_t` with the normalised input n, and with respect
+//! to the shift `sum_t g_t`.
 
 use tch::{Kind, Tensor};
 

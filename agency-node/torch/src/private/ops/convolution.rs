@@ -1,9 +1,8 @@
-//! Convolutions of a researcher's own network: over one to three dimensions, with groups and dilation, or
-//! transposed.
+//! Convolutions of custom networks: in one to three dimensions, grouped, dilated or transposed.
 //!
-//! Unfolded, a convolution is a linear map over the positions of its output. A transposed one is that map
-//! turned round, so its gradient is unfolded in the place of the input. With several groups each has a map of
-//! its own, and the weight's gradient is made here. `conv.rs` stays what ready networks use.
+//! Unfolded, a convolution is a linear map over its output positions. A transposed convolution is that map's transpose,
+//! so its output gradient is unfolded instead of its input. Each group has its own map, so the gradient of a grouped
+//! weight is materialised here. Predefined networks use `conv.rs`.
 
 use tch::Tensor;
 
@@ -19,9 +18,9 @@ pub struct Convolution {
     pub padding: Vec<i64>,
     /// Distance of neighbouring weights.
     pub dilation: Vec<i64>,
-    /// Groups of channels that do not see each other.
+    /// Number of independent channel groups.
     pub groups: i64,
-    /// What a transposed convolution adds to the size at one side; `None`: it is no transposed one.
+    /// The output padding of a transposed convolution; `None` for an ordinary one.
     pub transposed: Option<Vec<i64>>,
 }
 
@@ -50,7 +49,7 @@ pub(crate) fn forward(
     Ok(output.f_reshape(size.collect::<Vec<_>>())?)
 }
 
-/// What the gradients are made of; `kernel` is the weight's shape.
+/// Returns the factored gradients; `kernel` is the weight's shape.
 pub(crate) fn forms(
     (input, gradient): (&Tensor, &Tensor),
     kernel: &[i64],
@@ -65,7 +64,8 @@ pub(crate) fn forms(
     if !weight {
         return Ok((None, bias));
     }
-    // The first dimension of the weight goes with one side, all others with windows over the other side.
+    // The weight's first dimension pairs with one operand, and its other dimensions with windows over the other
+    // operand.
     let (one, other) = match convolution.transposed {
         None => (gradient, input),
         Some(_) => (input, gradient),
@@ -88,7 +88,7 @@ fn positions(values: &Tensor) -> Result<Tensor, PrivateError> {
     Ok(values.f_flatten(3, -1)?.f_transpose(2, 3)?.f_reshape([rows, -1, channels])?)
 }
 
-/// For each position of `one` what its window holds of `other`: `[B, n * L, channels * kernel]`.
+/// Unfolds the window of `other` for each position of `one`: `[B, n * L, channels * kernel]`.
 fn windows(
     other: &Tensor,
     one: &Tensor,
@@ -99,7 +99,7 @@ fn windows(
     let (&[rows, _, channels, ..], Some(sides)) = (&size[..], kernel.get(2..)) else {
         return Err(no_images(other));
     };
-    // From the last dimension to the first, as libtorch has it.
+    // libtorch expects padding from the last dimension to the first.
     let padding: Vec<i64> = convolution.padding.iter().rev().flat_map(|p| [*p, *p]).collect();
     let mut windows = other.f_flatten(0, 1)?;
     if padding.iter().any(|p| *p > 0) {
@@ -108,7 +108,7 @@ fn windows(
     let steps = convolution.stride.iter().zip(&convolution.dilation);
     for ((at, side), (stride, dilation)) in (2..).zip(sides).zip(steps) {
         windows = windows.f_unfold(at, dilation * (side - 1) + 1, *stride)?;
-        // A transposed convolution may have left something over at the end.
+        // A transposed convolution's output padding may add surplus windows.
         let count = counts.get(at as usize + 1).copied().unwrap_or(0);
         windows = windows.f_narrow(at, 0, count)?;
         if *dilation > 1 {

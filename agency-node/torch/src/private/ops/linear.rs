@@ -1,6 +1,7 @@
 //! A linear map over the last dimension: `y = x W^T + b`.
 //!
-//! The gradient of a row by W is the sum over positions of `g_t x_t^T`, by b that of `g_t`.
+//! The gradient of a row with respect to W is the sum over positions of `g_t x_t^T`, and with respect to b the sum of
+//! `g_t`.
 
 use std::sync::LazyLock;
 
@@ -9,8 +10,8 @@ use tch::{Device, Kind, Tensor};
 use super::{Form, positions};
 use crate::private::PrivateError;
 
-/// Input `[B, ..., in]`, weight `[out, in]`; the product is made in the kind `products`, and the output is of
-/// the input's.
+/// Input `[B, ..., in]`, weight `[out, in]`; the product is computed in the data type `products`, and the output has
+/// the input's type.
 pub(crate) fn forward(
     input: &Tensor,
     weight: &Tensor,
@@ -33,15 +34,14 @@ pub(crate) fn forward(
     })
 }
 
-/// With fewer weights oneDNN takes longer to prepare a product than to make it.
+/// Below this many weights, oneDNN's setup takes longer than the product.
 const FEWEST_WEIGHTS: usize = 64 * 64;
 
-/// As many images as make libtorch give a convolution on one thread to oneDNN.
+/// The batch size at which libtorch dispatches a single-threaded convolution to oneDNN.
 const IMAGES: i64 = 16;
 
-/// The rows as the pixels of images, where a convolution of single pixels is the faster product of matrices:
-/// libtorch's own ones (MKL) do without 512-bit instructions on AMD's processors, those of oneDNN do not. On
-/// Intel's, MKL is the faster one.
+/// Reshapes rows into images, so that a 1x1 convolution computes the matrix product. On AMD processors, oneDNN's
+/// convolution uses 512-bit instructions and MKL's product does not. On Intel processors, MKL is faster.
 fn as_images(input: &Tensor, weight: &Tensor) -> Result<Option<Tensor>, PrivateError> {
     let (size, kind) = (input.size(), input.kind());
     let width = size.last().copied().unwrap_or(0).max(1);
@@ -93,7 +93,7 @@ pub(crate) fn forms(
 mod tests {
     use super::*;
 
-    /// Whatever machine the tests run on: both ways give the same map and the same gradients.
+    /// On any machine, both paths give the same outputs and gradients.
     #[test]
     fn a_convolution_of_points_is_a_linear_map() {
         let values = |size: &[i64], salt: f64| {
@@ -122,7 +122,7 @@ mod tests {
             Some(())
         };
         assert!(of(&[4, 8, 12], true).is_some() && of(&[16, 12], false).is_some());
-        // What cannot be cut into as many images.
+        // An input that cannot be split into that many images.
         assert!(of(&[5, 3, 12], true).is_none());
     }
 }

@@ -1,7 +1,7 @@
-//! The operations with parameters: how each is computed, and what its gradient is made of.
+//! The operations with parameters: their forward passes and factored gradients.
 //!
 //! One file per kind. Whatever the kind, the gradient of a row is a sum over positions of outer
-//! products, of table rows, or of vectors ([`Form`]); clipping knows only these.
+//! products, of table rows, or of vectors ([`Form`]); clipping handles only these forms.
 
 pub(crate) mod affine;
 pub mod conv;
@@ -19,9 +19,9 @@ use super::tape::Record;
 pub(crate) enum Op {
     /// Outer products of output gradients and inputs.
     Linear,
-    /// The same with unfolded inputs.
+    /// A 2D convolution: outer products of output gradients and unfolded inputs.
     Conv { geometry: conv::Geometry, kernel: Vec<i64> },
-    /// The same in any number of dimensions; `kernel` is the weight's shape.
+    /// A convolution in any number of dimensions; `kernel` is the weight's shape.
     Convolution { convolution: convolution::Convolution, kernel: Vec<i64> },
     /// Rows of a table.
     Embedding,
@@ -33,7 +33,8 @@ pub(crate) enum Op {
     Copy,
 }
 
-/// The gradients of R rows by one parameter, each a sum over T positions, in the kind of the network.
+/// The factored gradients of R rows with respect to one parameter. Each is a sum over T positions, in the network's
+/// data type.
 #[derive(Debug)]
 pub(crate) enum Form {
     /// `sum_t left_t right_t^T`: left `[R, T, d]`, right `[R, T, p]`.
@@ -45,7 +46,7 @@ pub(crate) enum Form {
 }
 
 /// The forms of the weight's and the bias's gradient, for those that are trained; `gradient` is
-/// that of the summed loss by the record's output.
+/// that of the summed loss with respect to the operation's output.
 pub(crate) fn forms(
     record: &Record,
     gradient: &Tensor,

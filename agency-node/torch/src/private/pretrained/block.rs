@@ -94,7 +94,7 @@ impl Block {
         self.attention.iter().chain(others.into_iter().flatten())
     }
 
-    /// A map by the end of its name.
+    /// Looks up a linear layer by the suffix of its name.
     pub(super) fn map(&mut self, part: &str) -> Option<&mut Linear> {
         match part {
             "attn.c_attn" | "self_attn.q_proj" => self.attention.first_mut(),
@@ -165,7 +165,7 @@ impl Block {
         if let Some(rotary) = rotary {
             (query, key) = (rotary.turn(&query)?, rotary.turn(&key)?);
         }
-        // One new token sees all before it.
+        // With cached keys, the one new token attends to all positions and needs no causal mask.
         let mut is_causal = true;
         if let Some(past) = past {
             is_causal = past.is_none();

@@ -1,7 +1,8 @@
-//! What several texts lose, computed together and without gradients.
+//! Batched losses of several texts, without gradients.
 //!
-//! A short text spends most of its time on fetching the base's weights; here many share that. Logits are made for a part of
-//! the vocabulary at a time, which stays in the cache. Not for records of an agency: the last bits depend on the company.
+//! For a short text, loading the base model's weights dominates the time, and batching shares that cost. Logits are
+//! computed in vocabulary chunks that fit the CPU cache. Do not use this on an agency's records: the last bits depend
+//! on the other texts in the batch.
 
 use tch::{Kind, Tensor};
 use tributary_training::TokenLosses;
@@ -10,17 +11,17 @@ use super::PretrainedDecoder;
 use crate::private::ops::linear;
 use crate::private::{PrivateError, Tape};
 
-/// Places of all texts that go through the blocks at a time, unless one text has more.
+/// Maximum total positions per batch, unless a single text has more.
 const PLACES: usize = if cfg!(test) { 40 } else { 1024 };
 
-/// Tokens of the vocabulary whose logits are made at a time.
+/// Number of vocabulary entries per chunk of logits.
 const TOKENS: i64 = if cfg!(test) { 8 } else { 2048 };
 
 /// Products of matrices are fastest where their rows are a multiple of this.
 const ROWS: usize = 16;
 
 impl PretrainedDecoder {
-    /// Of each row of tokens `[B, T]` with targets `[B, T]`, of which those below 0 count nothing.
+    /// Returns the losses of each row of tokens `[B, T]` with targets `[B, T]`. Negative targets are ignored.
     ///
     /// # Errors
     /// As [`read`](Self::read).
@@ -86,7 +87,7 @@ impl PretrainedDecoder {
             let most = logits.f_amax([1], true)?;
             let [own, largest] = [&own, &most].map(crate::tensors::to_f32);
             let (own, largest) = (own?, largest?);
-            // Where the largest stands is slow to find, and matters only where the target's logit is as large.
+            // Argmax is slow, and is needed only where the target's logit equals the maximum.
             let mut first_largest = Vec::with_capacity(places.len());
             for (row, target) in targets.iter().enumerate() {
                 let may_be = (first..first + size).contains(target) && own[row] == largest[row];
@@ -111,10 +112,11 @@ impl PretrainedDecoder {
     }
 }
 
-/// The softmax of one place over the tokens so far (Milakov and Gimelshein 2018, "Online normalizer calculation for softmax").
+/// The running softmax of one position over vocabulary chunks (Milakov and Gimelshein 2018, "Online normalizer
+/// calculation for softmax").
 #[derive(Clone)]
 struct Total {
-    /// The largest logit, and the sum of `exp(logit - most)`.
+    /// The largest logit, and the sum of `exp(logit - max_logit)`.
     most: f64,
     sum: f64,
     /// The target's logit, and whether it is the first of the largest.
@@ -126,7 +128,7 @@ impl Total {
     const NONE: Self =
         Self { most: f64::NEG_INFINITY, sum: 0.0, target: f64::NAN, is_right: false };
 
-    /// Takes the same of further tokens.
+    /// Merges the statistics of another vocabulary chunk.
     fn add(&mut self, most: f64, sum: f64, is_right: bool) {
         if most > self.most {
             self.sum = self.sum * (self.most - most).exp() + sum;

@@ -1,6 +1,7 @@
-//! Pretrained decoders of GPT-2's and Llama's kind, as transformers compute them, with adapters on a frozen base.
+//! Pretrained GPT-2-style and Llama-style decoders with adapters on a frozen base, computed as in the transformers
+//! library.
 //!
-//! Tensors have the names of their checkpoints. No dropout. Knows no file.
+//! Tensors keep their checkpoint names. There is no dropout. The caller loads the weights.
 
 mod block;
 mod losses;
@@ -26,14 +27,14 @@ pub struct PretrainedDecoder {
     positions: Option<ParameterId>,
     blocks: Vec<Block>,
     norm: Norm,
-    /// The output map, where it is not the embedding.
+    /// The output layer, unless it is tied to the embedding.
     output: Option<ParameterId>,
     network: DecoderNetwork,
-    /// Blocks below the first adapter.
+    /// Number of blocks below the first adapter.
     frozen: usize,
-    /// What these make of each text.
+    /// The cache of the frozen blocks' output for each text.
     pub(crate) kept: Option<Kept>,
-    /// What was read last, for whoever goes on from there.
+    /// The key-value cache of the most recent text, for generation.
     past: Mutex<Past>,
 }
 
@@ -41,7 +42,7 @@ impl PretrainedDecoder {
     /// Adds the base's parameters; all of them are to be set from its files, and frozen.
     ///
     /// # Errors
-    /// Names that are there already, or a failure of libtorch.
+    /// Duplicate parameter names, or a failure of libtorch.
     pub fn new(
         parameters: &mut Parameters,
         network: &DecoderNetwork,
@@ -70,13 +71,13 @@ impl PretrainedDecoder {
         Ok(Self { tokens, positions, blocks, norm, output, network, frozen: 0, kept: None, past })
     }
 
-    /// Weights that only products read.
+    /// Returns the weights that are used only in matrix products.
     pub(crate) fn maps(&self) -> Vec<ParameterId> {
         let linear = self.blocks.iter().flat_map(Block::maps).map(|map| map.weight);
         linear.chain(self.output).collect()
     }
 
-    /// Puts adapters on the maps that they are for, in the order of the job's layout.
+    /// Adds adapters to the target layers, in the order of the job's layout.
     ///
     /// # Errors
     /// As [`Linear::adapt`](super::nn::Linear::adapt), and targets that the network does not have.
@@ -92,7 +93,7 @@ impl PretrainedDecoder {
                 let block = self.blocks.get_mut(number as usize);
                 let linear = block.and_then(|block| block.map(part));
                 let linear = linear.ok_or_else(|| {
-                    PrivateError::Network(format!("there is no map {}", map.name))
+                    PrivateError::Network(format!("there is no linear layer {}", map.name))
                 })?;
                 let name = format!("{PREFIX}.{}", map.name);
                 linear.adapt(parameters, &name, i64::from(lora.rank), lora.alpha)?;
@@ -101,13 +102,14 @@ impl PretrainedDecoder {
         Ok(())
     }
 
-    /// Lets what frozen blocks make of a text be computed once; `base` names all that it depends on but the text.
+    /// Enables caching of the frozen blocks' output. `base` must identify everything besides the text that the output
+    /// depends on.
     pub(crate) fn keep(&mut self, lora: &LoraSpec, base: &str) {
         self.frozen = lora.blocks(self.network.layers).start as usize;
         self.kept = (self.frozen > 0).then(|| Kept::of(format!("{base} {}", self.frozen)));
     }
 
-    /// What the network makes of each place, before the output map: `[B, T, width]`.
+    /// Returns the final hidden states, `[B, T, width]`.
     ///
     /// # Errors
     /// More tokens than it has positions for, or a failure of libtorch.
@@ -120,7 +122,7 @@ impl PretrainedDecoder {
         self.norm.forward(tape, &value)
     }
 
-    /// What enters the first block with adapters; each text is computed by itself.
+    /// Returns the cached input of the first block with adapters. Each text is computed separately.
     fn read_once(
         &self,
         parameters: &Parameters,
@@ -142,7 +144,7 @@ impl PretrainedDecoder {
         Ok(Tensor::f_cat(&texts, 0)?)
     }
 
-    /// Vectors of tokens `[B, T]` of which the first stands at place `first`; nothing there is ever trained.
+    /// Embeds tokens `[B, T]` that start at position `first`. The embeddings are always frozen.
     fn enter(
         &self,
         parameters: &Parameters,
@@ -154,7 +156,7 @@ impl PretrainedDecoder {
         };
         if first + places > i64::from(self.network.positions) {
             let (all, most) = (first + places, self.network.positions);
-            let message = format!("{all} tokens, the base reads {most}");
+            let message = format!("{all} tokens, but the base model reads at most {most}");
             return Err(PrivateError::Examples(message));
         }
         let mut tape = Tape::plain(parameters);
@@ -163,7 +165,7 @@ impl PretrainedDecoder {
         Ok(value.f_add(&parameters.value(positions)?.f_narrow(0, first, places)?)?)
     }
 
-    /// Through some of the blocks.
+    /// Runs a range of blocks.
     fn pass(
         &self,
         tape: &mut Tape<'_>,
@@ -178,8 +180,8 @@ impl PretrainedDecoder {
         Ok(value)
     }
 
-    /// What the network makes of the last place of one text, `[1, width]`. Of a text that goes on from the one before only the
-    /// last token is read.
+    /// Returns the hidden state of one text's last position, `[1, width]`. If the text extends the previous one by a
+    /// token, only that token is processed.
     ///
     /// # Errors
     /// As [`read`](Self::read).
@@ -200,7 +202,7 @@ impl PretrainedDecoder {
         self.norm.forward(tape, &value.f_select(1, -1)?)
     }
 
-    /// Logits of such places: `[.., width]` to `[.., tokens]`.
+    /// Projects hidden states `[.., width]` to logits `[.., tokens]`.
     ///
     /// # Errors
     /// A failure of libtorch.
@@ -228,7 +230,7 @@ fn frequencies(width: u32, base: f64, scaling: Option<RotaryScaling>) -> Vec<f64
             original_positions,
         }) => {
             let scaled = |angle: f64| {
-                // How often a wave fits into the texts of the first training: often, rarely, or between.
+                // Interpolate by the number of wavelengths that fit the original training context.
                 let waves = f64::from(original_positions) * angle / std::f64::consts::TAU;
                 let part = ((waves - low) / (high - low)).clamp(0.0, 1.0);
                 (1.0 - part) * angle / factor + part * angle

@@ -1,4 +1,4 @@
-//! What a decoder has made of the text that it read last: whoever writes token by token need not have all of it read again.
+//! The key-value cache of a decoder, which avoids recomputing the prefix during generation.
 
 use tch::Tensor;
 
@@ -7,17 +7,18 @@ use crate::private::{Parameters, PrivateError};
 /// Keys and values of a block, `[1, heads, T, head_width]`; none before the first token.
 pub(super) type Seen = Option<(Tensor, Tensor)>;
 
-/// A text, with what each block keeps of it.
+/// A text with each block's keys and values.
 #[derive(Debug, Default)]
 pub(super) struct Past {
     tokens: Vec<i64>,
     blocks: Vec<Seen>,
-    /// The adapters that it was read with.
+    /// The adapter weights with which the cache was computed.
     adapters: Vec<Tensor>,
 }
 
 impl Past {
-    /// This, if the text is one token longer and the adapters are the same; nothing otherwise.
+    /// Keeps the cache if `text` extends it by one token and the adapters are unchanged. Otherwise returns an empty
+    /// cache.
     pub(super) fn before(
         self,
         text: &[i64],
@@ -40,7 +41,7 @@ impl Past {
         self.tokens.len()
     }
 
-    /// What a block keeps.
+    /// Returns a block's cached keys and values.
     pub(super) fn of_block(&mut self, number: usize) -> &mut Seen {
         if self.blocks.len() <= number {
             self.blocks.resize_with(number + 1, || None);
@@ -48,7 +49,7 @@ impl Past {
         &mut self.blocks[number]
     }
 
-    /// With the text that has been read.
+    /// Records the tokens that the cache now covers.
     pub(super) fn with(self, tokens: Vec<i64>) -> Self {
         Self { tokens, ..self }
     }

@@ -39,8 +39,8 @@ proptest! {
     }
 }
 
-/// Positions in pairs whose gradients cancel but for one part in 10^6: what is left is mostly rounding,
-/// and it is clipped all the same.
+/// Pairs of positions whose gradients cancel to one part in 10^6. The remainder is mostly rounding error, and must
+/// still be clipped.
 #[test]
 fn cancelling_positions_do_not_escape_the_clip() {
     let mut p = Parameters::new(Kind::Float, 1);

@@ -1,11 +1,11 @@
-//! What only researchers' own networks use of the tape, against a naive loop.
+//! Compares the tape operations that only custom networks use with a naive loop.
 
 use tch::{Kind, Tensor};
 
 use super::{KINDS, Net, agrees, agrees_by_units, probe_loss, values};
 use crate::private::{Convolution, Init, Parameters, Tape};
 
-/// Two after each other, so that the second one's gradient passes through the first.
+/// Stacks two convolutions, so that gradients also propagate through one.
 #[test]
 fn convolutions_of_every_kind() {
     for kind in KINDS {

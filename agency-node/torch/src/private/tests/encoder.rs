@@ -1,4 +1,4 @@
-//! Encoders with a head, for labels and for hidden tokens: all of it trained, and adapters on a frozen base.
+//! Tests of encoders for classification and masked language modelling, fully trained or with adapters.
 
 use tch::{Kind, Tensor};
 use tributary_job::family::EncoderKind;
@@ -70,7 +70,7 @@ fn hidden_tokens_are_told_by_the_embeddings_that_were_read() {
     for kind in KINDS {
         let mut p = Parameters::new(kind, 1);
         let network = MaskedEncoder::new(&mut p, OPTIONS).unwrap();
-        // Two places a text, some of which count nothing.
+        // Two masked positions per text, some of which are ignored.
         let targets = indices(&[6, 2], 13, 4);
         let _ = targets.select(0, 1).narrow(0, 0, 1).fill_(-100);
         let _ = targets.select(0, 2).narrow(0, 1, 1).fill_(-100);

@@ -1,4 +1,4 @@
-//! Every operation with parameters, alone and in the ready networks.
+//! Every operation with parameters, alone and in the predefined networks.
 
 use tch::{Kind, Tensor};
 

@@ -30,7 +30,7 @@ where
     }
 }
 
-/// Values in [-1, 1) without any order, a function of the seed.
+/// Pseudorandom values in `[-1, 1)`, a function of the seed.
 pub(super) fn values(shape: &[i64], seed: u64, kind: Kind) -> Tensor {
     let mut p = Parameters::new(kind, seed);
     let id = p.add("x", shape, super::Init::Uniform(1.0)).unwrap();
@@ -144,7 +144,7 @@ pub(super) fn agrees(network: &dyn Network, parameters: &Parameters, inputs: &[T
     agrees_in(network, parameters, (inputs, None), &[rows, 2, rows + 3]);
 }
 
-/// The same where units are persons with so many rows. Their gradients are made in f32 alone.
+/// As `agrees`, for persons with `lengths` rows each. Their gradients are computed only in f32.
 pub(super) fn agrees_by_units(
     network: &dyn Network,
     parameters: &Parameters,

@@ -1,4 +1,4 @@
-//! A pretrained decoder whose maps are kept in bfloat16.
+//! A pretrained decoder whose linear layers are stored in bfloat16.
 
 use tch::{Device, Kind, Tensor};
 use tributary_job::family::pretrained::DecoderNetwork;
@@ -6,7 +6,7 @@ use tributary_job::family::pretrained::DecoderNetwork;
 use crate::private::pretrained::PretrainedDecoder;
 use crate::private::{Parameters, Tape};
 
-/// As on a device with such products: the same bits in half of the memory, and close to full precision.
+/// With bfloat16 products, bfloat16 storage gives identical bits in half the memory, close to full precision.
 #[test]
 fn maps_in_bfloat16_give_the_same_products() {
     let config = serde_json::json!({
@@ -48,7 +48,7 @@ fn maps_in_bfloat16_give_the_same_products() {
     assert!(far > 0.0 && far < 0.05 * largest, "{far} of {largest}");
 }
 
-/// With more texts and tokens than go through at a time, and with logits that are all equal.
+/// Covers several batches, several vocabulary chunks, and tied logits.
 #[test]
 fn texts_lose_together_what_each_loses_by_itself() {
     const CONTEXT: usize = 12;
@@ -71,7 +71,7 @@ fn texts_lose_together_what_each_loses_by_itself() {
         parameters.freeze_all();
         let mut tape = Tape::plain(&parameters);
         let (mut tokens, mut targets, mut wanted) = (Vec::new(), Vec::new(), Vec::new());
-        // Places that are learned; the fifth and the sixth text, which go through together, have none.
+        // The positions that the loss covers. The fifth and sixth texts, which share a batch, have none.
         for (row, learned) in [0..12, 3..5, 0..1, 6..11, 0..0, 0..0, 2..9].into_iter().enumerate() {
             let text: Vec<i64> = (0..CONTEXT).map(|i| ((i * 7 + row * 3) % 29) as i64).collect();
             let value = decoder.read(&mut tape, &Tensor::from_slice(&text).unsqueeze(0)).unwrap();

@@ -24,7 +24,7 @@ fn attention_of_every_kind() {
                 let mask = (!options.causal).then(|| x[1].view([-1, 1, 1, 5]).gt(0));
                 Ok(probe_loss(&layer.forward(t, &x[0], mask.as_ref())?))
             });
-            // The first position of each row may always be seen.
+            // The first position of each row is never masked.
             let mask = indices(&[6, 5], 2, 5).index_fill(1, &Tensor::from_slice(&[0i64]), 1);
             agrees(&network, &p, &[values(&[6, 5, 8], 2, kind), mask]);
         }
@@ -41,7 +41,7 @@ fn a_causal_position_does_not_see_later_ones_and_rotary_positions_are_relative()
     let (a, b) = (of(&x), of(&changed));
     assert!(a.narrow(1, 0, 3).allclose(&b.narrow(1, 0, 3), 1e-12, 1e-12, false));
     assert!(!a.narrow(1, 3, 2).allclose(&b.narrow(1, 3, 2), 1e-3, 1e-3, false));
-    // Products of turned vectors depend on the distance alone.
+    // Dot products of rotated vectors depend only on the relative position.
     let rotary = Rotary::new(6, 4, 10_000.0, (Kind::Double, Device::Cpu)).unwrap();
     let (q, k) = (values(&[4], 4, Kind::Double), values(&[4], 5, Kind::Double));
     let turned = |v: &Tensor| rotary.turn(&v.expand([1, 1, 6, 4], false)).unwrap().view([6, 4]);

@@ -1,4 +1,4 @@
-//! Units of several rows, values that are not finite, and what must not depend on company.
+//! Tests of multi-row units, non-finite values, and independence of rows.
 
 use tch::{Kind, Tensor};
 
@@ -53,7 +53,7 @@ fn no_rows_give_exact_zeros() {
 
 #[test]
 fn values_that_are_not_finite_add_exact_zeros() {
-    // With several, libtorch's convolutions treat slots differently.
+    // With several threads, libtorch's convolutions treat slots differently.
     crate::one_thread();
     let mut p = Parameters::new(Kind::Float, 1);
     let network = models::cnn(&mut p).unwrap();
@@ -63,7 +63,7 @@ fn values_that_are_not_finite_add_exact_zeros() {
         let inputs = [images.shallow_clone(), labels.shallow_clone()];
         clipped(&network, &p, (&inputs, None), 1.0, 6).unwrap()
     };
-    // The others in the same places, beside two rows that have no loss.
+    // The other rows keep their slots, next to two rows without a loss.
     let without = labels.copy();
     for row in [1, 4] {
         let _ = without.select(0, row).fill_(-100);
@@ -98,8 +98,8 @@ fn a_person_with_one_bad_row_adds_exact_zeros() {
     assert!(distance(&found.sum, &wanted) < 1e-9 * norm(&wanted));
 }
 
-/// The guarantee that sensitivity needs, on the machine that runs the tests: who else is in the
-/// microbatch does not change a row's bits. Whether the slot does is the machine's affair.
+/// Checks on this machine that other rows of a microbatch do not change a row's bits, as the sensitivity bound
+/// requires. Independence of position may vary by machine.
 #[test]
 fn company_does_not_change_a_rows_bits() {
     let (p, network, inputs) = classifier();

@@ -1,4 +1,4 @@
-//! Times to an event by walking through the intervals one after the other.
+//! The oracle for survival models, which loops over the time intervals.
 
 /// Ends of intervals, and how many features come before the baseline.
 pub(in crate::conformance) struct Cox {
@@ -30,8 +30,8 @@ impl Cox {
     }
 }
 
-/// Minus the log-likelihood: of the hazard at the event, if there is one, and of living until then.
-/// Time runs at one interval a unit.
+/// Returns the negative log-likelihood of surviving until the observed time and, if it occurred, of the event. Time is
+/// measured in intervals.
 pub(super) fn loss(ends: &[f64], hazards: &[f64], label: f32) -> f64 {
     let (time, event) = (f64::from(label.abs()), label > 0.0);
     let (mut loss, mut start) = (0.0, 0.0);
@@ -47,7 +47,7 @@ pub(super) fn loss(ends: &[f64], hazards: &[f64], label: f32) -> f64 {
     loss
 }
 
-/// Of the event by the last end.
+/// Returns the probability of the event by the end of the last interval.
 pub(super) fn probability(hazards: &[f64]) -> f64 {
     let survived: f64 = hazards.iter().map(|logarithm| (-logarithm.exp()).exp()).product();
     1.0 - survived

@@ -1,4 +1,4 @@
-//! The smaller steps of researchers' own networks, number by number for one record.
+//! The oracle for custom networks, which evaluates the simpler graph operations on one record.
 
 use std::collections::BTreeMap;
 
@@ -22,12 +22,12 @@ impl Network {
         Self { graph: graph.clone(), tensors }
     }
 
-    /// Ends of the intervals, where it learns times to an event.
+    /// The interval ends of a survival network.
     pub(super) fn intervals(&self) -> &[f64] {
         &self.graph.intervals
     }
 
-    /// What the answer has to come close to, where numbers are learned.
+    /// Returns the target values, if the network predicts values of the row itself.
     pub(super) fn wanted<'a>(&self, row: &'a [f32]) -> Option<&'a [f32]> {
         Some(match self.graph.target? {
             Target::Inputs => row,
@@ -35,16 +35,16 @@ impl Network {
         })
     }
 
-    /// How many numbers of a row it reads.
+    /// Number of leading values of a row that the network reads.
     fn reads(&self) -> usize {
         let numbers = self.graph.inputs.iter().map(|input| input.shape.iter().product::<u32>());
         numbers.sum::<u32>() as usize
     }
 
-    /// What it says about one row.
+    /// Returns the network's output for one row.
     pub(super) fn answer(&self, parameters: &[f64], row: &[f64]) -> Vec<f64> {
         let tensor = |name: &String| &parameters[self.tensors[name].clone()];
-        // All steps here go along the last dimension, or number by number: shapes need not be known.
+        // All supported steps are elementwise or act on the last dimension, so shapes are not tracked.
         let mut values = vec![row[..self.reads()].to_vec()];
         for step in &self.graph.steps {
             let value = |number: u32| &values[number as usize];

@@ -2,7 +2,7 @@
 
 use tributary_job::spec::ImageShape;
 
-/// Sizes, as the job has them.
+/// The dimensions of a convolutional network.
 pub(in crate::conformance) struct Images {
     image: [usize; 3],
     filters: Vec<usize>,
@@ -26,7 +26,7 @@ impl Images {
     /// The logits of one row, whose values are the pixels row by row, the channels of a pixel together.
     pub(super) fn logits(&self, parameters: &[f64], row: &[f64]) -> Vec<f64> {
         let [mut channels, mut height, mut width] = self.image;
-        // Channel by channel from here on.
+        // Convert to channel-major order.
         let mut values = vec![0.0; row.len()];
         for c in 0..channels {
             for y in 0..height {

@@ -10,15 +10,15 @@ use tributary_job::family::{Cnn, ModelSpec};
 use crate::numerics::mlp::MlpShape;
 pub use told::Told;
 
-/// A model whose loss and predictions are known here.
+/// A model that the oracle implements.
 pub(super) enum Subject {
     /// Fully connected layers.
     Perceptron(MlpShape, Told),
     /// Convolutions and a head.
     Images(images::Images),
-    /// Times to an event.
+    /// A proportional hazards model.
     Cox(cox::Cox),
-    /// A network of a researcher's own.
+    /// A researcher's custom network.
     Graph(Box<graph::Network>),
 }
 
@@ -55,7 +55,7 @@ impl Subject {
         }
     }
 
-    /// Loss of one record: cross-entropy, binary or over the classes, or that of a time to an event, or of numbers.
+    /// Returns one record's loss: cross-entropy, a survival loss or a regression loss.
     fn loss(&self, parameters: &[f64], row: &[f32], label: &[f32]) -> f64 {
         if let Self::Cox(cox) = self {
             return cox.loss(parameters, row, label[0]);
@@ -73,7 +73,7 @@ impl Subject {
         }
     }
 
-    /// The mean of the squared differences, of a network that learns numbers.
+    /// Returns the mean squared error, if the network predicts values of the row itself.
     fn squared_error(&self, parameters: &[f64], row: &[f32]) -> Option<f64> {
         let Self::Graph(network) = self else { return None };
         let wanted = network.wanted(row)?;
@@ -83,7 +83,7 @@ impl Subject {
         Some(squares.sum::<f64>() / wanted.len() as f64)
     }
 
-    /// Of a network that tells the logarithm of the hazard in each interval.
+    /// Returns the interval ends, if the network outputs one log hazard per interval.
     fn intervals(&self) -> Option<&[f64]> {
         let Self::Graph(network) = self else { return None };
         Some(network.intervals()).filter(|ends| !ends.is_empty())
@@ -104,8 +104,8 @@ fn perceptron(shape: &MlpShape, parameters: &[f64], mut values: Vec<f64>) -> Vec
     values
 }
 
-/// The probability of the positive class or of the event, or of every class; of numbers their squared error; where the label
-/// is a number or a count the output itself.
+/// Returns the expected prediction: class or event probabilities, the raw output for numeric and count targets, or the
+/// squared error if the model predicts values of the row itself.
 pub(super) fn probabilities(subject: &Subject, parameters: &[f64], row: &[f32]) -> Vec<f64> {
     if let Subject::Cox(cox) = subject {
         return vec![cox.probability(parameters, row)];
@@ -132,7 +132,7 @@ fn log_sum_exp(logits: &[f64]) -> f64 {
     largest + logits.iter().map(|z| (z - largest).exp()).sum::<f64>().ln()
 }
 
-/// Central finite differences of the loss by every parameter.
+/// Central finite differences of the loss with respect to the given coordinates.
 pub(super) fn gradient(
     subject: &Subject,
     parameters: &[f64],

@@ -1,22 +1,22 @@
-//! Losses by what a label is, written out once more.
+//! An independent implementation of the loss for each label type.
 
 use super::log_sum_exp;
 
-/// What the outputs of a network are told.
+/// The type of label on which a network is trained.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Told {
-    /// One of two values, or of several.
+    /// Binary or multiclass labels.
     Classes,
-    /// One of two values, of which the negative one weighs this much and the positive one 1.
+    /// Binary labels, with the given weight for negatives and weight 1 for positives.
     Weighted(f64),
-    /// A number, in units in which half the squared error counts a quarter.
+    /// A standardised number. The loss is the squared error divided by 8.
     Number,
-    /// A count, with the logarithm of what is to be expected of the mean rate.
+    /// A count, with an offset: the log of the expected count at the mean rate.
     Count,
 }
 
 impl Told {
-    /// Numbers of one label.
+    /// Number of values per label.
     pub(in crate::conformance) fn width(self) -> usize {
         if self == Self::Count { 2 } else { 1 }
     }

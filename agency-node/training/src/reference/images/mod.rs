@@ -18,8 +18,8 @@ use weights::Weights;
 
 const NAME: &str = "images";
 
-/// A trainer for a network over images of `inputs` values with `outputs` logits, on up to so many threads. They change
-/// no bit of any result.
+/// Creates a trainer for images of `inputs` values and `outputs` logits. Results are bit-identical for any number of
+/// `threads`.
 ///
 /// # Errors
 /// Images of another size.

@@ -1,7 +1,7 @@
-//! One image through the network and back.
+//! The forward and backward pass of one image.
 //!
-//! A convolution is a product of the patches that its positions read with its filters. An image is computed by itself, so
-//! none can change another's bits.
+//! A convolution is the matrix product of the unfolded patches (im2col) and the filters. Each image is computed
+//! separately, so it cannot affect another's result.
 
 use pulp::{Arch, Simd, WithSimd};
 
@@ -14,16 +14,16 @@ use crate::reference::panels::{LANES, Lanes, Panels};
 use crate::reference::product::{After, product};
 use crate::reference::records::Gradient;
 
-/// In the place of a position: the largest value of a square was cut to zero.
+/// Sentinel position for a pooling window whose maximum ReLU set to zero.
 const NONE: u32 = u32::MAX;
 
-/// What is computed of an image.
+/// Activations and gradients of one image.
 pub(super) struct Pass {
     blocks: Vec<BlockPass>,
-    /// What the head reads and gives, one row each.
+    /// The head's input and output, one row each.
     read: Panels<f32>,
     logits: Panels<f32>,
-    /// Gradients by what a map gives, `[outputs, positions]`, and their transpose.
+    /// Gradients with respect to a layer's output, `[outputs, positions]`, and their transpose.
     slopes: Slopes,
     by_position: Slopes,
     row: Vec<f32>,
@@ -32,11 +32,11 @@ pub(super) struct Pass {
 }
 
 struct BlockPass {
-    /// The image that it reads.
+    /// The block's input image.
     image: Vec<f32>,
     /// `[positions, inputs]`.
     patches: Panels<f32>,
-    /// `[positions, filters]`: what the convolution gives.
+    /// The convolution's output, `[positions, filters]`.
     given: Panels<f32>,
     /// For each pooled pixel and filter the position of the largest value, or [`NONE`].
     largest: Vec<[u32; LANES]>,
@@ -114,7 +114,7 @@ impl Pass {
             if let [weight, bias] = gradient {
                 add(slopes, &own.patches, (weight, bias));
             }
-            // Nobody asks for the gradient by the image itself.
+            // The gradient with respect to the input image is not needed.
             if number > 0 {
                 by_position.transpose(slopes, block.positions());
                 row.clear();
@@ -126,7 +126,7 @@ impl Pass {
     }
 }
 
-/// A loop over whole registers with what it works on, compiled for each instruction set.
+/// A SIMD kernel with its arguments, compiled for each instruction set.
 enum Loop<'a> {
     Unfold(&'a Block, &'a [f32], &'a mut Vec<f32>, &'a mut Panels<f32>),
     Pool(&'a Block, &'a Panels<f32>, &'a mut [[u32; LANES]], &'a mut Vec<f32>),
@@ -153,12 +153,12 @@ impl Block {
         Lines { length, count: self.kernel, stride }
     }
 
-    /// The patches that the positions read. `patch` is room to work in.
+    /// Extracts the patch of each output position (im2col). `patch` is a scratch buffer.
     fn unfold(&self, image: &[f32], patch: &mut Vec<f32>, out: &mut Panels<f32>) {
         Arch::new().dispatch(Loop::Unfold(self, image, patch, out));
     }
 
-    /// The largest value of each square, and zero where that is less. NaN passes: a broken record must stay visible.
+    /// Applies max-pooling and ReLU. NaN propagates, so that a non-finite record is detected.
     fn pool(&self, given: &Panels<f32>, largest: &mut [[u32; LANES]], image: &mut Vec<f32>) {
         Arch::new().dispatch(Loop::Pool(self, given, largest, image));
     }
@@ -181,7 +181,7 @@ impl Block {
         }
     }
 
-    /// Number by number of a patch, over all positions: short lines are not worth a copy.
+    /// Unfolds one patch element at a time over all positions, which is faster than copying short lines.
     #[inline(always)]
     fn unfold_numbers(&self, image: &[f32], out: &mut Panels<f32>) {
         let Lines { length, stride, .. } = self.lines();
@@ -198,7 +198,7 @@ impl Block {
         }
     }
 
-    /// Where the patch of a position begins.
+    /// Returns the image offset of a position's patch.
     fn first(&self, position: usize) -> usize {
         let (y, x) = (position / self.convolved[1], position % self.convolved[1]);
         (y * self.width + x) * self.channels
@@ -231,7 +231,7 @@ impl Block {
                         for part in 0..values.len() {
                             let value = values[part];
                             let more = simd.less_than_f32s(best[part], value);
-                            // Only NaN is not equal to itself, and nothing is more than it.
+                            // Only NaN differs from itself, and no value compares greater than NaN.
                             let number = simd.equal_f32s(value, value);
                             let kept = simd.select_f32s(more, value, best[part]);
                             best[part] = simd.select_f32s(number, kept, value);
@@ -250,8 +250,8 @@ impl Block {
         }
     }
 
-    /// The gradient by what the convolution gave, `[filters, positions]`: at the largest value of each square, if that is
-    /// above zero.
+    /// Backpropagates through pooling. The gradient, `[filters, positions]`, goes to each window's maximum if that is
+    /// positive.
     fn spread(&self, image: &[f32], largest: &[[u32; LANES]], slopes: &mut Slopes) {
         let (filters, pixels) = (self.map.outputs, self.pooled[0] * self.pooled[1]);
         slopes.clear(image.len());
@@ -266,7 +266,7 @@ impl Block {
     }
 }
 
-/// Adds what follows from the gradients by a map's outputs, `[outputs, positions]`, and what each position has read.
+/// Accumulates a layer's weight and bias gradients from its output gradients, `[outputs, positions]`, and its inputs.
 fn add(slopes: &Slopes, read: &Panels<f32>, (weight, bias): (&mut Panels<f32>, &mut Panels<f32>)) {
     add_product(slopes, read, weight);
     for row in 0..slopes.rows() {

@@ -1,7 +1,6 @@
-//! The sizes of a convolutional network, and where its numbers lie in the flat vector.
+//! The dimensions of a convolutional network and its layout in the flat parameter vector.
 //!
-//! Images lie pixel by pixel here, the channels of a pixel together, as tables have them. The flat vector has PyTorch's
-//! order, channel by channel.
+//! Images are channels-last here, as in tables. The flat vector has PyTorch's channels-first order.
 
 use std::ops::Range;
 
@@ -11,20 +10,20 @@ use crate::trainer::TrainerError;
 
 /// A linear map at each position of an image.
 pub(super) struct Map {
-    /// Numbers that a position reads.
+    /// Number of inputs per position.
     pub(super) inputs: usize,
-    /// Numbers that it gives.
+    /// Number of outputs per position.
     pub(super) outputs: usize,
     weight: Range<usize>,
     bias: Range<usize>,
-    /// For each number read its place in a filter of the flat vector.
+    /// For each input, its index within a filter of the flat vector.
     order: Vec<usize>,
 }
 
-/// A convolution, and the squares of which pooling keeps the largest value.
+/// A convolution followed by max-pooling.
 pub(super) struct Block {
     pub(super) map: Map,
-    /// Pixels in a row of the image that it reads, and values of a pixel.
+    /// Width of the input image in pixels.
     pub(super) width: usize,
     pub(super) channels: usize,
     pub(super) kernel: usize,
@@ -35,7 +34,7 @@ pub(super) struct Block {
     pub(super) pooled: [usize; 2],
 }
 
-/// A network.
+/// The dimensions of the whole network.
 pub(super) struct Shape {
     pub(super) blocks: Vec<Block>,
     pub(super) head: Map,
@@ -69,7 +68,7 @@ impl Shape {
         for (number, block) in shape.blocks.iter().enumerate() {
             let (weight, bias) = place(number).ok_or_else(missing)?;
             let channels = size(block.inputs);
-            // A patch lies here row by row, pixel by pixel, channel by channel.
+            // A patch is stored row by row, pixel by pixel, channel by channel.
             let order = |read: usize| read % channels * kernel * kernel + read / channels;
             let inputs = channels * kernel * kernel;
             let order = (0..inputs).map(order).collect();
@@ -106,7 +105,7 @@ impl Block {
 }
 
 impl Map {
-    /// Its filters as they are read here, `[outputs, inputs]`, and its bias.
+    /// Reads the filters into `ordered` as channels-last `[outputs, inputs]`, and returns the bias.
     pub(super) fn read<'a>(&self, flat: &'a [f32], ordered: &mut Vec<f32>) -> &'a [f32] {
         ordered.clear();
         for filter in flat[self.weight.clone()].chunks_exact(self.inputs) {
@@ -115,7 +114,7 @@ impl Map {
         &flat[self.bias.clone()]
     }
 
-    /// Puts filters, `[outputs, inputs]`, and a bias in their places.
+    /// Writes channels-last filters, `[outputs, inputs]`, and a bias to the flat vector.
     pub(super) fn write<T: Copy>(&self, ordered: &[T], bias: &[T], flat: &mut [T]) {
         let filters = flat[self.weight.clone()].chunks_exact_mut(self.inputs);
         for (filter, ordered) in filters.zip(ordered.chunks_exact(self.inputs)) {

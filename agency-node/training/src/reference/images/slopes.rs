@@ -1,6 +1,4 @@
-//! Sparse matrices for the gradients behind max-pooling, which has at most one that is not zero in each window.
-//!
-//! Lists the entries of each row. Knows no image.
+//! Compressed sparse row matrices for the gradients of max-pooling, which have at most one non-zero entry per window.
 
 /// A sparse matrix.
 #[derive(Debug, Default)]
@@ -12,7 +10,7 @@ pub(super) struct Slopes {
 }
 
 impl Slopes {
-    /// Removes all rows, and makes room for so many entries.
+    /// Removes all rows and reserves space for `capacity` entries.
     pub(super) fn clear(&mut self, most: usize) {
         self.ends.clear();
         // One more, because `push` also writes absent entries, which the next one overwrites.
@@ -41,7 +39,7 @@ impl Slopes {
         &self.values[start..self.ends[row]]
     }
 
-    /// Replaces it by the transpose of a matrix with so many columns.
+    /// Replaces this matrix with the transpose of `from`, which has `columns` columns.
     pub(super) fn transpose(&mut self, from: &Self, columns: usize) {
         self.clear(from.ends.last().copied().unwrap_or(0));
         self.ends.resize(columns + 1, 0);

@@ -9,7 +9,7 @@ use pulp::{Arch, Simd, WithSimd};
 use super::slopes::Slopes;
 use crate::reference::panels::{LANES, Panels};
 
-/// `out += slopes * right`. Shapes: `slopes` `[rows, inner]`, `right` `[inner, width]`, `out` `[rows, width]`.
+/// `out += gradients * right`. Shapes: `gradients` `[rows, inner]`, `right` `[inner, width]`, `out` `[rows, width]`.
 pub(super) fn add_product(slopes: &Slopes, right: &Panels<f32>, out: &mut Panels<f32>) {
     Arch::new().dispatch(Product { slopes, right, out });
 }
@@ -25,7 +25,7 @@ impl WithSimd for Product<'_> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        // Panels whose sums stay in registers, and registers for a panel's row.
+        // The constants are the panels held in registers and the registers per panel row.
         match S::F32_LANES {
             16 => self.run::<S, 10, 1>(simd),
             8 => self.run::<S, 5, 2>(simd),
@@ -102,8 +102,8 @@ pub(super) struct Lines {
     pub(super) stride: usize,
 }
 
-/// Multiplies each row of `slopes`, `[positions, filters]`, by `filters`, `[filters, inputs]`, and adds the product to the
-/// patch of `image` that starts at `first(position)`.
+/// Multiplies each row of `gradients`, `[positions, filters]`, by `filters`, `[filters, inputs]`, and adds the product
+/// to the patch of `image` that starts at `first(position)`.
 pub(super) fn add_patches(
     slopes: &Slopes,
     filters: &[f32],
@@ -152,8 +152,8 @@ impl<F: Fn(usize) -> usize> WithSimd for Patches<'_, F> {
     }
 }
 
-/// The next COUNT registers of a line; returns how many numbers they hold. `filters` are the weights, the length of a
-/// filter, and the place in it of the line's first number.
+/// Accumulates the next `COUNT` registers of a line and returns the number of values covered. The tuple holds the
+/// weights, the filter length, and the line's offset within a filter.
 #[inline(always)]
 fn stretch<S: Simd, const COUNT: usize>(
     simd: S,
@@ -179,7 +179,7 @@ fn stretch<S: Simd, const COUNT: usize>(
     length
 }
 
-/// The rest of a line, number by number.
+/// Accumulates the rest of a line with scalar arithmetic.
 #[inline(always)]
 fn rest(
     slopes: &[(u32, f32)],

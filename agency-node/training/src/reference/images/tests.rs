@@ -1,4 +1,4 @@
-//! The suite, learning, and threads that change nothing.
+//! Tests of the image trainer: conformance, input validation and independence of the thread count.
 
 use tributary_job::family::{Family as _, ImageShape, ModelSpec};
 

@@ -14,7 +14,7 @@ pub(in crate::reference) struct Weights {
 }
 
 impl Weights {
-    /// Reads those of a map from the flat parameter vector.
+    /// Reads a layer's weights from the flat parameter vector.
     pub(super) fn of(map: &Map, parameters: &[f32]) -> Self {
         let mut filters = Vec::new();
         let values = map.read(parameters, &mut filters);
@@ -36,7 +36,7 @@ impl Weights {
         self.bias.add_scaled(bias, factor);
     }
 
-    /// Writes them back into the flat vector.
+    /// Writes the weights back into the flat vector.
     pub(super) fn write(&self, map: &Map, parameters: &mut [f32]) {
         let mut bias = vec![0.0; map.outputs];
         self.bias.read_row(0, &mut bias);

@@ -26,7 +26,7 @@ impl<T: Copy + Default> Gradient<T> {
 }
 
 impl Gradient<f32> {
-    /// An upper bound of the squared norm: of as many terms as there are parameters, each of them exact.
+    /// Returns an upper bound on the squared norm, allowing for the rounding of a sum of `dimension` exact terms.
     pub(super) fn squared_norm(&self, dimension: usize) -> f64 {
         let mut sums = [0.0_f64; 16];
         for row in self.values() {
@@ -37,7 +37,7 @@ impl Gradient<f32> {
         sums.iter().sum::<f64>() * (1.0 + (dimension + 64) as f64 * f64::EPSILON)
     }
 
-    /// Marks it as not finite, so that it is left out of every sum.
+    /// Marks the gradient as not finite, so that it is left out of every sum.
     pub(in crate::reference) fn spoil(&mut self) {
         self.values_mut().take(1).for_each(|row| row.fill(f32::NAN));
     }

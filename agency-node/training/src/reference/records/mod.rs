@@ -22,7 +22,7 @@ pub(super) trait Network: Send + Sync {
     /// [`Trainer::name`].
     const NAME: &'static str;
 
-    /// Records whose predictions are worth a thread.
+    /// Minimum number of records per prediction thread.
     const FEWEST_FOR_THREAD: usize = MICROBATCH;
 
     /// Parameters, laid out for the passes.
@@ -83,7 +83,7 @@ pub(super) struct Sizes {
     pub(super) dimension: usize,
 }
 
-/// Trains a network.
+/// A trainer that processes one record at a time.
 pub(super) struct RecordTrainer<N: Network> {
     network: N,
     sizes: Sizes,
@@ -91,7 +91,7 @@ pub(super) struct RecordTrainer<N: Network> {
     workers: Vec<Worker<N::Pass>>,
 }
 
-/// What one thread works with.
+/// The buffers and counters of one thread.
 struct Worker<P> {
     pass: P,
     unit: Gradient<f32>,
@@ -101,7 +101,7 @@ struct Worker<P> {
 }
 
 impl<N: Network> RecordTrainer<N> {
-    /// With up to so many threads in each call. Their number changes no bit of any result.
+    /// Creates a trainer that uses up to `threads` per call. Results are bit-identical for any number.
     pub(super) fn new(network: N, threads: NonZeroUsize) -> Self {
         let sizes = network.sizes();
         Self { network, sizes, threads, workers: Vec::new() }
@@ -154,7 +154,7 @@ impl<N: Network> RecordTrainer<N> {
 }
 
 impl<P> Worker<P> {
-    /// Replaces its sum by that of a microbatch.
+    /// Replaces the worker's sum with that of a microbatch.
     fn add<N: Network<Pass = P>>(
         &mut self,
         network: &N,

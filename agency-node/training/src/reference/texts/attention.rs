@@ -19,7 +19,8 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Writes its output into its columns of `out`. `read` are queries, keys and values of all heads.
+    /// Writes this head's output to its columns of `out`. `projections` holds the queries, keys and values of all
+    /// heads.
     pub(super) fn forward(
         &mut self,
         number: usize,
@@ -42,8 +43,7 @@ impl Head {
         put(&self.given, first, out);
     }
 
-    /// From its columns of the gradient with respect to all heads' output, writes its columns of those with respect to
-    /// queries, keys and values.
+    /// Backpropagates this head's columns of `gradient` to its columns of the query, key and value gradients.
     pub(super) fn backward(
         &mut self,
         number: usize,

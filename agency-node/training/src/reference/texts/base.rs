@@ -1,7 +1,7 @@
-//! A frozen encoder of BERT's kinds (Devlin et al. 2019), laid out for matrix products. It is loaded once and shared by all
+//! A frozen BERT-style encoder (Devlin et al. 2019), laid out for matrix products. It is loaded once and shared by all
 //! trainers of the process that use it.
 //!
-//! Knows no adapter.
+//! This module is independent of adapters.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -68,7 +68,7 @@ impl Linear {
 }
 
 impl Base {
-    /// The encoder of this hash and file.
+    /// Loads the encoder with this hash from `path`, or shares an already loaded copy.
     ///
     /// # Errors
     /// As [`checkpoint::read`].
@@ -116,7 +116,7 @@ impl Base {
             wanted.extend(norm(format!("{name}output.")));
         }
         let mut tensors = checkpoint::read(path, kind, &wanted)?.into_iter();
-        // There are as many as were asked for.
+        // `checkpoint::read` returns one tensor per request.
         let mut next = || tensors.next().unwrap_or_default();
         let (words, mut positions) = (next(), next());
         positions.drain(..(skipped * width).min(positions.len()));
@@ -136,7 +136,7 @@ impl Base {
     pub(super) fn enter(&self, tokens: &[u32], out: &mut Panels<f32>) {
         let (width, [words, positions, kind]) = (self.width, &self.tables);
         out.fit(tokens.len(), width);
-        // With the zeros that fill registers up: a text before this one may have left NaN there, and the sums read them.
+        // Write the padding lanes too: a previous text may have left NaN there, and the sums read them.
         let mut row = vec![0.0; out.count() * LANES];
         for (position, token) in tokens.iter().enumerate() {
             let word = &words[*token as usize * width..][..width];
@@ -149,7 +149,8 @@ impl Base {
         self.norm.forward(out, &mut Normed::default());
     }
 
-    /// The output of so many blocks for a text, from the cache or from `compute`. With `writes` it is cached if there is room.
+    /// Returns the output of the first `blocks` blocks for a text, from the cache or from `compute`. With `writes` it
+    /// is cached if there is room.
     pub(super) fn kept(
         &self,
         (blocks, tokens): (usize, &[u32]),

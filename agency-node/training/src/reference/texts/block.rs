@@ -7,7 +7,7 @@ use super::weights::Adapters;
 use crate::reference::panels::Panels;
 use crate::reference::product::{After, product};
 
-/// Places in [`MAPS`](super::base::MAPS).
+/// Indices into [`MAPS`](super::base::MAPS).
 const QUERY: usize = 0;
 const KEY: usize = 1;
 const VALUE: usize = 2;
@@ -24,11 +24,11 @@ pub(super) struct BlockPass {
     /// Queries, keys and values; after the backward pass the gradients with respect to them.
     parts: [Panels<f32>; 3],
     heads: Vec<Head>,
-    /// Inputs of the maps behind attention.
+    /// Inputs of the linear layers after attention.
     attended: Panels<f32>,
     middle: Panels<f32>,
     hidden: Panels<f32>,
-    /// What each adapter has between its two matrices.
+    /// Each adapter's low-rank activations, between A and B.
     inner: [Panels<f32>; 6],
     /// Derivatives of GELU.
     slopes: Panels<f32>,
@@ -40,7 +40,7 @@ pub(super) struct BlockPass {
 }
 
 impl BlockPass {
-    /// From [`Self::read`] to [`Self::given`].
+    /// Computes [`Self::given`] from [`Self::read`].
     pub(super) fn forward(&mut self, block: &Block, heads: usize, adapters: &Adapters) {
         let (tokens, width) = (self.read.rows(), self.read.width());
         let mut map = |number: usize, read: &Panels<f32>, out: &mut Panels<f32>| {
@@ -82,7 +82,7 @@ impl BlockPass {
         further: bool,
         out: &mut [Panels<f32>],
     ) {
-        // From the gradient with respect to a map's outputs to that with respect to its inputs, where that is wanted.
+        // Backpropagates through one linear layer and its adapter. The input gradient is computed only on request.
         let mut back = |number: usize,
                         [read, slopes]: [&Panels<f32>; 2],
                         mut by_read: Option<&mut Panels<f32>>| {
@@ -103,7 +103,7 @@ impl BlockPass {
         self.by_middle.add_scaled(gradient, 1.0);
         first.backward(before, &mut self.by_middle);
         back(OUTPUT, [&self.attended, &self.by_middle], Some(&mut self.by_attended));
-        // The heads keep the parts that they need.
+        // The heads hold their own copies, so these buffers can receive the gradients.
         let [queries, keys, values] = &mut self.parts;
         let heads = self.heads.len().max(1);
         for (number, head) in self.heads.iter_mut().enumerate() {

@@ -7,7 +7,7 @@ use pulp::{Arch, Simd, WithSimd};
 
 use crate::reference::panels::{LANES, Panels};
 
-/// A function with its arguments.
+/// A SIMD kernel with its arguments.
 enum Loop<'a> {
     Gelu(&'a mut Panels<f32>, &'a mut Panels<f32>),
     Softmax(&'a mut Panels<f32>),
@@ -45,7 +45,7 @@ pub(super) fn softmax(values: &mut Panels<f32>) {
     Arch::new().dispatch(Loop::Softmax(values));
 }
 
-/// From the gradient g with respect to a softmax s to that with respect to its input: replaces each row by `s (g - g . s)`.
+/// Backpropagates through a softmax with output s: replaces each gradient row g with `s (g - g . s)`.
 pub(super) fn softmax_slopes(shares: &Panels<f32>, gradient: &mut Panels<f32>) {
     Arch::new().dispatch(Loop::SoftmaxSlopes(shares, gradient));
 }
@@ -103,7 +103,7 @@ fn gelu_rows<S: Simd>(simd: S, values: &mut Panels<f32>, slopes: &mut Panels<f32
                 let negative = simd.less_than_f32s(x, number(0.0));
                 let below = simd.select_f32s(negative, tail, simd.sub_f32s(number(1.0), tail));
                 numbers[part] = simd.mul_f32s(x, below);
-                // The normal density is the bell over the square root of two pi.
+                // The normal density is `exp(-x^2 / 2) / sqrt(2 pi)`.
                 let density = simd.mul_f32s(bell, number(0.398_942_3));
                 slopes[part] = simd.mul_add_e_f32s(x, density, below);
             }
@@ -115,7 +115,7 @@ fn gelu_rows<S: Simd>(simd: S, values: &mut Panels<f32>, slopes: &mut Panels<f32
 fn softmax_rows<S: Simd>(simd: S, values: &mut Panels<f32>) {
     let (count, width) = (values.count(), values.width());
     for row in 0..values.rows() {
-        // The padding of the last register takes no part.
+        // Exclude the padding lanes of the last panel.
         let rest = &mut values.lanes_mut(count - 1, row)[width - (count - 1) * LANES..];
         rest.fill(f32::NEG_INFINITY);
         let mut most = [f32::NEG_INFINITY; LANES];
@@ -211,11 +211,11 @@ pub(super) struct Norm {
     weight: Panels<f32>,
     bias: Panels<f32>,
     present: Panels<f32>,
-    /// Added under the root.
+    /// Added to the variance before the square root.
     epsilon: f32,
 }
 
-/// What the backward pass needs: the normalised rows, and the inverse standard deviation of each.
+/// State saved for the backward pass: the normalised rows, and the inverse standard deviation of each.
 #[derive(Default)]
 pub(super) struct Normed {
     scaled: Panels<f32>,
@@ -237,7 +237,7 @@ impl Norm {
         Arch::new().dispatch(Loop::Normalise(self, values, kept));
     }
 
-    /// From the gradient with respect to its output to that with respect to its input, in place.
+    /// Replaces the output gradient with the input gradient.
     pub(super) fn backward(&self, kept: &Normed, gradient: &mut Panels<f32>) {
         Arch::new().dispatch(Loop::NormSlopes(self, kept, gradient));
     }

@@ -29,8 +29,8 @@ use weights::Weights;
 
 const NAME: &str = "texts";
 
-/// A trainer for adapters and a head over texts of `context` tokens with `outputs` logits, on up to so many threads. Their
-/// number changes no bit of any result.
+/// A trainer for adapters and a head over texts of `context` tokens with `outputs` logits, whose results are
+/// bit-identical for any number of `threads`.
 ///
 /// # Errors
 /// An encoder without a base or adapters, or with fewer positions than tokens; a base that is not among the assets or
@@ -47,7 +47,7 @@ pub fn text_trainer(
         let what = "train an encoder without a base";
         return Err(TrainerError::Unsupported { trainer: NAME, what });
     };
-    // A released model's own description says both, and nobody has compared them.
+    // A released model's description supplies both values, and they have not been checked against each other yet.
     if context > model.positions as usize {
         let positions = model.positions;
         return Err(refused(format!(
@@ -63,11 +63,11 @@ pub fn text_trainer(
     Ok(Box::new(RecordTrainer::new(texts, threads)))
 }
 
-/// Adapters over texts.
+/// A text classifier: a frozen encoder with adapters and a head.
 struct Texts {
     base: Arc<Base>,
     lora: LoraSpec,
-    /// Blocks without adapters.
+    /// Number of leading blocks without adapters.
     below: usize,
     sizes: Sizes,
     /// Whether texts that miss the base's cache are added to it.
@@ -89,7 +89,7 @@ struct Pass {
 }
 
 impl Texts {
-    /// The input of the first block with adapters; where the head alone is trained, the one row that this reads.
+    /// Computes the input of the first block with adapters. If only the head is trained, this is the mean-pooled row.
     fn enter(&self, tokens: &[u32], out: &mut Panels<f32>) {
         if self.below == 0 {
             return self.base.enter(tokens, out);

@@ -1,4 +1,4 @@
-//! Texts that must not know of each other, on a made-up base.
+//! Tests of the text trainer on a synthetic base model, including the independence of texts.
 
 use std::path::Path;
 
@@ -13,10 +13,10 @@ use tributary_data::assets::file_sha256;
 
 const CONTEXT: usize = 5;
 
-/// A token whose vector is finite, and too large to be added up.
+/// A token whose embedding is finite but overflows when summed.
 const HUGE: usize = 3;
 
-/// Writes a base into the folder, and returns the model that names it. Its width leaves part of a register free.
+/// Writes a base into the folder, and returns the model that names it. Its width leaves padding lanes.
 fn model(folder: &Path) -> Encoder {
     let whole = Encoder {
         kind: EncoderKind::Bert,
@@ -35,7 +35,7 @@ fn model(folder: &Path) -> Encoder {
     };
     let layout = whole.layout(CONTEXT, 1);
     let mut values = layout.initial_parameters(3);
-    // Vectors of tokens come first.
+    // The token embeddings come first.
     values[HUGE * 24..][..24].fill(3e38);
     let bytes: Vec<u8> = values.iter().flat_map(|value| value.to_le_bytes()).collect();
     let views = layout.tensors().iter().map(|tensor| {
@@ -50,7 +50,7 @@ fn model(folder: &Path) -> Encoder {
     Encoder { base: Some(file_sha256(&path).unwrap()), lora: Some(lora), ..whole }
 }
 
-/// Adapters and a head that are at work.
+/// Returns non-zero parameters for the adapters and the head.
 fn parameters(model: &Encoder) -> Vec<f32> {
     let mut parameters = model.layout(CONTEXT, 1).initial_parameters(2);
     for (i, value) in parameters.iter_mut().enumerate() {
@@ -65,7 +65,7 @@ fn sum(trainer: &mut dyn Trainer, parameters: &[f32], texts: &[[f32; CONTEXT]]) 
     trainer.clipped_gradient_sum(parameters, &batch, 1e-3).unwrap()
 }
 
-/// A thread computes one text after the other in the same memory.
+/// A thread reuses its buffers from one text to the next.
 #[test]
 fn no_text_changes_a_bit_of_the_next_one() {
     const NONE: f32 = PADDING;
@@ -104,7 +104,7 @@ fn no_text_changes_a_bit_of_the_next_one() {
     }
 }
 
-/// Also through the loop of a trainer program, whose networks serve several jobs.
+/// This also tests the serving loop of a trainer program, whose networks serve several jobs.
 #[test]
 fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
     for is_remote in [false, true] {
@@ -144,7 +144,7 @@ fn texts_longer_than_the_base_has_positions_are_refused() {
     assert!(error.contains("texts of 6 tokens; the model has 5 positions"), "{error}");
 }
 
-/// Every map has an adapter, so each way back through one is taken.
+/// Every linear layer has an adapter, so every backward path is exercised.
 #[test]
 fn gradients_are_the_slopes_of_the_loss() {
     let folder = tempfile::tempdir().unwrap();
@@ -155,7 +155,7 @@ fn gradients_are_the_slopes_of_the_loss() {
     let rows = Rows::new(&[5.0, 4.0, 2.0, 1.0, PADDING], CONTEXT).unwrap();
     let gradient = trainer.gradient_sum(&parameters, &Batch::new(rows, &[1.0]).unwrap()).unwrap();
     for tensor in model.layout(CONTEXT, 1).tensors() {
-        // Along the tensor's own gradient the slope is the length of that.
+        // The directional derivative along a tensor's gradient equals the norm of that gradient.
         let own = tensor.offset..tensor.offset + tensor.len();
         let length = gradient[own.clone()].iter().map(|v| v * v).sum::<f64>().sqrt();
         let mut loss = |step: f64| {

@@ -1,4 +1,4 @@
-//! Adapters (Hu et al. 2022, "LoRA") and the head: what is trained.
+//! Adapters (Hu et al. 2022, "LoRA") and the head, which hold the trainable parameters.
 //!
 //! An adapted map is computed as `W x + B (s A x)`, so all trainers read the one frozen `W` and none has a copy of it.
 
@@ -11,7 +11,7 @@ use crate::reference::product::{After, add_product, product};
 
 /// The trained low-rank part of a linear map.
 pub(super) struct Adapter {
-    /// Its number among all adapters.
+    /// Index among all adapters.
     place: usize,
     /// A and the transpose of B, `[rank, inputs]` and `[rank, outputs]`.
     a: Panels<f32>,
@@ -29,7 +29,7 @@ pub(super) type Adapters = [Option<Adapter>; 6];
 pub(super) struct Weights {
     pub(super) blocks: Vec<Adapters>,
     pub(super) head: Linear,
-    /// The same in the order of the flat vector.
+    /// The parameters in the order of the flat vector.
     pub(super) flat: Vec<f32>,
 }
 
@@ -60,7 +60,7 @@ impl Adapter {
         rest
     }
 
-    /// Adds its part to the outputs of the frozen map. `inner` becomes `s A x`, `[tokens, rank]`.
+    /// Adds the adapter's term to the outputs of the frozen map. `inner` becomes `s A x`, `[tokens, rank]`.
     pub(super) fn forward(
         &self,
         read: &Panels<f32>,
@@ -94,7 +94,7 @@ impl Adapter {
 }
 
 impl Weights {
-    /// Those of the last blocks, from the block number `below` on.
+    /// Allocates the head and the adapters of all blocks from index `below`.
     pub(super) fn new(base: &Base, lora: &LoraSpec, below: usize, outputs: usize) -> Self {
         let scale = (lora.alpha / f64::from(lora.rank)) as f32;
         let mut count = 0;

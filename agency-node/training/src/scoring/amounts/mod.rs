@@ -1,6 +1,6 @@
-//! What models say of labels that are numbers or counts, in the table's own unit, and how far off that is.
+//! Predictions and errors for numeric and count targets, in the label's original unit.
 //!
-//! On an agency's records the results are data. Knows no rounds and no noise.
+//! Results computed on an agency's records are sensitive. This module is independent of rounds and noise.
 
 use tributary_job::evaluation::{AMOUNTS_LEN, shares};
 use tributary_job::{LabelScale, Normalisation};
@@ -9,19 +9,19 @@ use crate::scoring::evaluation::{Evaluation, predict};
 use crate::trainer::{Trainer, TrainerError};
 use tributary_data::dataset::Dataset;
 
-/// How far off a model is on some records, in the table's own unit.
+/// Regression errors on a set of records, in the label's original unit.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Errors {
     /// Mean absolute error.
     pub absolute: f64,
-    /// Share of the loss that the model saves over a constant: of numbers the coefficient of determination, R squared; of
-    /// counts the explained deviance, where the constant is a rate. `None` where the constant is never off.
+    /// Fraction of a constant model's loss that the model explains: R squared for numbers, or the explained deviance
+    /// relative to a constant rate for counts. `None` if the constant model's loss is zero.
     pub explained: Option<f64>,
-    /// Mean loss of that constant.
+    /// Mean loss of the constant model.
     pub constant_loss: f64,
 }
 
-/// Labels of records with what the model says of them, and what the mean of the training records does.
+/// Labels and predictions of a set of records, with the label scale of the training data.
 struct Answers {
     scale: LabelScale,
     exposures: Option<Vec<f64>>,
@@ -50,7 +50,7 @@ impl Answers {
     }
 }
 
-/// What outputs stand for in the table's unit; with exposures the counts that are to be expected in each.
+/// Converts model outputs to the label's original unit. With exposures, the results are expected counts.
 #[must_use]
 pub fn in_units(scale: &LabelScale, outputs: &[f32], exposures: Option<&[f64]>) -> Vec<f64> {
     let exposure = |at: usize| exposures.and_then(|all| all.get(at)).copied();
@@ -72,7 +72,7 @@ pub(crate) fn evaluate(
     Ok(answers.map_or_else(Evaluation::default, |answers| measured(&answers)))
 }
 
-/// The same of what somebody says of the records, in the table's unit.
+/// Evaluates given predictions, which are in the label's original unit.
 pub(crate) fn evaluate_answers(dataset: &Dataset, rows: &[u32], said: Vec<f64>) -> Evaluation {
     let Some(scale) = dataset.label_scale(&Normalisation::identity(0)) else {
         return Evaluation::default();
@@ -87,7 +87,7 @@ fn measured(answers: &Answers) -> Evaluation {
     if count == 0 {
         return found;
     }
-    // The constant that is best on these very records.
+    // Fit the best constant to the evaluated records.
     let exposure = |at: usize| answers.exposure(at).unwrap_or(1.0);
     let watched: f64 = (0..count).map(exposure).sum();
     let constant = answers.labels.iter().sum::<f64>() / watched;
@@ -109,7 +109,7 @@ fn measured(answers: &Answers) -> Evaluation {
     found
 }
 
-/// What each of some records adds to an evaluation round: see [`shares`].
+/// Returns each record's contribution to an evaluation round: see [`shares`].
 ///
 /// # Errors
 /// As [`Trainer::predict`].

@@ -1,4 +1,4 @@
-//! Numbers and counts: what is measured of them, by hand.
+//! Tests of the metrics for numeric and count targets.
 
 use super::*;
 use crate::reference::ReferenceTrainer;
@@ -53,7 +53,7 @@ fn a_line_is_found_and_measured_in_the_tables_unit() {
     assert_eq!((found.accuracy, found.auc), (None, None));
 }
 
-/// Without noise an evaluation round says what a measurement of the same records does.
+/// Without noise, an evaluation round matches a direct evaluation of the same records.
 #[test]
 fn sums_say_what_a_direct_measurement_says() {
     let mut visits = LabelSpec::count("visits", 40.0);
@@ -81,7 +81,7 @@ fn sums_say_what_a_direct_measurement_says() {
         near(quality.records, 300.0);
         near(quality.log_loss * scale.ordinary_loss(), direct.log_loss.unwrap());
         near(misses.absolute.value * scale.deviation, errors.absolute);
-        // Of exposures the mean is known about.
+        // With exposures, their mean is known only approximately.
         let explained = misses.explained.unwrap().value - errors.explained.unwrap();
         assert!(explained.abs() < if exposed { 0.01 } else { 0.001 }, "{explained}");
         // Ten records of one person are clipped together, or count once.

@@ -1,7 +1,7 @@
-//! A model's quality on records at hand.
+//! Evaluates a model on local records.
 //!
-//! Ties trainer, dataset and metrics together. On an agency's records the result is data: whoever
-//! sends it away must treat it as a release.
+//! This module connects trainer, dataset and metrics. Results on an agency's records are sensitive: a caller that sends
+//! them out must treat them as a release.
 
 use tributary_job::Normalisation;
 
@@ -18,23 +18,21 @@ use tributary_data::dataset::Dataset;
 pub struct Evaluation {
     /// Number of records.
     pub records: usize,
-    /// Area under the ROC curve, of a binary model only; of times to an event Harrell's concordance,
-    /// which generalises it.
+    /// Area under the ROC curve for a binary model, or its generalisation, Harrell's concordance, for a survival model.
     pub auc: Option<f64>,
-    /// Fraction right: at 0.5, or with the most probable class (of a language model, of tokens). Of
-    /// times to an event: whether it came by the end of the last interval, of the records of which that
-    /// is known. Numbers have none.
+    /// Fraction of correct predictions: at threshold 0.5, or by the most probable class or token. A survival model
+    /// predicts whether the event occurs by the end of the last interval, and only records with a known outcome count.
+    /// `None` for regression.
     pub accuracy: Option<f64>,
-    /// Mean cross-entropy in nats, of a record or of a language model's token; of times to an event the
-    /// mean negative log-likelihood, time measured in intervals; of numbers that are learned the mean squared error, and of
-    /// counts the mean Poisson deviance, in the unit of the label.
+    /// Mean loss: cross-entropy in nats per record or token, negative log-likelihood for survival (with time in
+    /// intervals), squared error for numbers, or Poisson deviance for counts. The last two use the label's unit.
     pub log_loss: Option<f64>,
-    /// How far off the answers are where the label is a number or a count.
+    /// Regression errors, for numeric and count targets.
     pub errors: Option<Errors>,
 }
 
 impl Evaluation {
-    /// Of probabilities, one of the positive label or one of each class for a record.
+    /// Computes classification metrics from each record's positive-class probability or class probabilities.
     pub(crate) fn of(probabilities: &[f32], outputs: usize, labels: &[f32]) -> Self {
         let records = labels.len();
         if outputs > 1 {
@@ -55,7 +53,7 @@ impl Evaluation {
         }
     }
 
-    /// Of times to an event, by what is lost on them, and the risk of each record, of any unit.
+    /// Computes survival metrics from summed losses and per-record risks on any scale.
     pub(crate) fn of_events(total: &EventLosses, risks: &[f32], labels: &[f32]) -> Self {
         let records = labels.len();
         Self {
@@ -71,8 +69,7 @@ impl Evaluation {
 /// Rows that are turned into inputs at a time.
 pub const CHUNK: usize = 4096;
 
-/// Predicts the given records and measures. Windows of text may be computed together, as
-/// [`Trainer::batched_window_losses`] says.
+/// Evaluates a model on the given records. Text windows may be batched; see [`Trainer::batched_window_losses`].
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -86,11 +83,11 @@ pub fn evaluate(
     evaluate_in_parts(trainer, parameters, (dataset, rows), norm, (CHUNK, &mut |_| {}))
 }
 
-/// The most rows of one call of the trainer, and who hears after each how many are through.
+/// The maximum number of rows per trainer call, and a callback that receives the number of rows completed.
 pub type Parts<'a> = (usize, &'a mut dyn FnMut(usize));
 
-/// As [`evaluate`], for models that take their time; labels that are amounts or times are measured in one go. Parts of any
-/// multiple of [`WINDOWS_AT_ONCE`](crate::trainer::WINDOWS_AT_ONCE) rows give the same bits.
+/// As [`evaluate`], with progress reports for slow models. Regression and survival models are evaluated in one part.
+/// Parts of any multiple of [`WINDOWS_AT_ONCE`](crate::trainer::WINDOWS_AT_ONCE) rows give the same bits.
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -164,7 +161,7 @@ fn evaluate_events(
     Ok(Evaluation::of_events(&total, &risks, &dataset.labels(rows)))
 }
 
-/// Tokens of a language model, or numbers that are learned.
+/// Evaluates a language model, or a model that predicts values of the row itself.
 fn evaluate_tokens(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
@@ -175,7 +172,7 @@ fn evaluate_tokens(
     let (mut total, mut windows, mut through) = (TokenLosses::default(), Vec::new(), 0);
     let mut rows = rows.to_vec();
     if dataset.is_language_model() {
-        // Windows that are computed together are as long as the longest of them.
+        // Sort by length, because batched windows are padded to the longest.
         rows.sort_by_cached_key(|row| {
             dataset.features(&[*row], norm, &mut windows);
             windows.iter().filter(|value| **value != PADDING).count()

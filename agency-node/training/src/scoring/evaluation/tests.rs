@@ -1,4 +1,4 @@
-//! A wide table of pixels: read, learned and measured.
+//! Tests loading, training and evaluation on a wide table of pixels.
 
 use super::*;
 use crate::local::{LocalTraining, Optimiser, Source, train};

@@ -1,18 +1,17 @@
 //! [`Trainer`] for times to an event: proportional hazards in the piecewise-exponential form, in plain
 //! Rust.
 //!
-//! Cox's partial likelihood compares each event with everybody still at risk, so one record is part of
+//! Cox's partial likelihood compares each event with all records still at risk, so one record is part of
 //! the terms of all others: no record has a gradient of its own to clip, and agencies' sums do not add
 //! up. The full likelihood with a baseline hazard that is constant within each of the job's intervals
-//! has neither trouble. It is that of independent Poisson counts (Holford 1980, "The analysis of rates
+//! has neither problem. It is that of independent Poisson counts (Holford 1980, "The analysis of rates
 //! and of survivorship using log-linear models", section 2; Friedman 1982, "Piecewise exponential models
 //! for survival data with covariates", section 2), so each record's loss depends on that record alone.
 //!
-//! With x the features, beta the coefficients, alpha_j the log of the baseline's cumulative hazard over
-//! interval j, e_j the share of interval j for which the record was followed, and d_j 1 if its event
-//! fell into j: `loss = sum_j e_j exp(alpha_j + beta x) - d_j (alpha_j + beta x)`.
-//! Everything is f64; a unit's gradient is made as a whole, clipped, and added. It must not know where
-//! records came from, noise or peers.
+//! With x the features, beta the coefficients, alpha_j the log of the baseline's cumulative hazard over interval j, e_j
+//! the share of interval j for which the record was followed, and d_j 1 if its event fell into j:
+//! `loss = sum_j e_j exp(alpha_j + beta x) - d_j (alpha_j + beta x)`. Everything is f64; a unit's gradient is
+//! materialised, clipped, and added. The trainer must not depend on data sources, noise or peers.
 
 use tributary_data::Dataset;
 use tributary_job::Normalisation;
@@ -41,7 +40,7 @@ impl CoxTrainer {
         match Intervals::new(&model.intervals) {
             Some(intervals) => Ok(Self { intervals, inputs }),
             None => {
-                let what = "learn times to an event";
+                let what = "learn survival times";
                 Err(TrainerError::Unsupported { trainer: NAME, what })
             }
         }
@@ -79,7 +78,7 @@ impl CoxTrainer {
     ) -> Result<ClippedSum, TrainerError> {
         let dimension = self.dimension();
         check_call(dimension, self.inputs, parameters, batch.rows())?;
-        // What summing so many squares in f64 may lose.
+        // Allow for the rounding error of summing `dimension` squares in f64.
         let rounding = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
         let mut total = ClippedSum::zeros(dimension);
         let (mut own, mut block) = (vec![0.0; dimension], vec![0.0; dimension]);
@@ -167,7 +166,7 @@ impl Trainer for CoxTrainer {
         }
     }
 
-    /// The probability of the event by the last end, `1 - exp(-sum_j exp(alpha_j + beta x))`.
+    /// The probability of the event by the end of the last interval, `1 - exp(-sum_j exp(alpha_j + beta x))`.
     fn predict(
         &mut self,
         parameters: &[f32],

@@ -1,4 +1,4 @@
-//! The loss by hand, the conformance suite, and Cox's own estimator as the reference.
+//! Tests of the Cox trainer against worked examples, the conformance suite and the partial likelihood estimator.
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
@@ -56,7 +56,7 @@ fn intervals_that_do_not_rise_are_refused() {
     }
 }
 
-/// Log hazard ratios of the made-up records.
+/// Log hazard ratios of the synthetic records.
 const TRUE: [f64; 3] = [0.7, -0.5, 0.3];
 
 /// Uniform draws.
@@ -71,8 +71,7 @@ impl Draws {
 /// A record: features within +-1, time, whether the event came.
 type Life = ([f64; 3], f64, bool);
 
-/// Lives with a Weibull baseline, whose hazard rises with time (so no interval's is constant), and
-/// independent ends of follow-up.
+/// Generates records with a Weibull baseline, whose hazard rises within every interval, and independent censoring.
 fn lives(count: usize) -> Vec<Life> {
     let mut draws = Draws(ChaCha20Rng::seed_from_u64(8));
     (0..count)
@@ -86,7 +85,7 @@ fn lives(count: usize) -> Vec<Life> {
         .collect()
 }
 
-/// Cox's partial likelihood by Newton's method, with Breslow's sums over everybody at risk.
+/// Cox's partial likelihood by Newton's method, with Breslow's sums over the risk set.
 #[allow(clippy::needless_range_loop, reason = "matrices are read by index")]
 fn newton(lives: &[Life]) -> [f64; 3] {
     let mut order: Vec<&Life> = lives.iter().collect();
@@ -118,7 +117,7 @@ fn newton(lives: &[Life]) -> [f64; 3] {
     beta
 }
 
-/// Gauss without pivots: the matrix is positive definite.
+/// Gaussian elimination without pivoting: the matrix is positive definite.
 #[allow(clippy::needless_range_loop, reason = "matrices are read by index")]
 fn solve(mut a: [[f64; 3]; 3], mut b: [f64; 3]) -> [f64; 3] {
     for i in 0..3 {
@@ -152,8 +151,8 @@ fn table(lives: &[Life]) -> Dataset {
     Dataset::read_csv(text.as_bytes(), &spec).unwrap()
 }
 
-/// Trained as agencies train between rounds, with twelve intervals: within 0.02 of what Cox's partial
-/// likelihood says about the same records, and both near the truth (three standard errors are about 0.1).
+/// Local training with twelve intervals comes within 0.02 of the partial likelihood estimate. Both are near the true
+/// coefficients (three standard errors are about 0.1).
 #[test]
 fn coefficients_are_those_of_the_partial_likelihood() {
     let lives = lives(4000);

@@ -76,12 +76,12 @@ pub(in crate::source) fn unpack(
     }
     let mut member = archive.by_index(index).map_err(|error| match error {
         ZipError::UnsupportedArchive(_) | ZipError::CompressionMethodNotSupported(_) => {
-            let problem = "uses another compression method than deflate: unpack it";
+            let problem = "uses a compression method other than deflate: unpack it";
             io::Error::other(format!("the {what} {problem}"))
         }
         error => damaged(what, error.into()),
     })?;
-    let wrong_size = || damaged(what, io::Error::other("a member has not its declared size"));
+    let wrong_size = || damaged(what, io::Error::other("a member does not have its declared size"));
     let mut remaining = member.size();
     loop {
         let mut chunk = Vec::with_capacity(remaining.min(CHUNK_BYTES) as usize);

@@ -16,16 +16,16 @@ use crate::error::DataError;
 use crate::source::Part;
 use crate::source::signature::{GZIP, SIGNATURE_BYTES, is_zip};
 
-/// What a file's content is packed in.
+/// The compression or archive format around a file's content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Container {
-    /// Nothing.
+    /// An uncompressed file.
     Plain,
     /// gzip, with one or more members that are read as one stream.
     Gzip,
     /// A zip archive of files.
     Zip,
-    /// The zip archive that an Excel workbook is.
+    /// An Excel workbook, which is itself a zip archive.
     Workbook,
 }
 

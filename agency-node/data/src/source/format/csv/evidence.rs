@@ -1,38 +1,38 @@
-//! What the rows of a file say about how its rows are told from the lines of texts: which rule fits it best.
+//! Collects evidence from a file's rows to choose the best rule for distinguishing new rows from continuation lines.
 
 use super::texts::{Look, TextRule};
 
-/// One row in so many may be lost for a rule that promises more.
+/// A rule with stronger guarantees may lose up to one row in this many.
 const RARE: u64 = 1000;
 
-/// Rows, and the line of the first.
+/// The number of lost rows, and the line of the first.
 type Lost = (u64, u64);
 
-/// What the rows of a file, read as the standard has it, say about the rules.
+/// Statistics on how well each rule fits a file, collected while it is read as RFC 4180.
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
-    /// Rows with quotation marks or without.
+    /// The total number of rows.
     pub(super) rows: u64,
     /// Lines of the longest text.
     lines: u64,
-    /// Most lines of a text that look like whole rows.
+    /// The maximum number of lines in one quoted cell that look like whole rows.
     held: u64,
-    /// Whether marks of a text over several lines stand behind a backslash.
+    /// Whether quotation marks in multi-line cells are escaped with a backslash.
     pub(super) backslashes: bool,
-    /// Whether texts stand in quotation marks that need none. Whoever writes them so does it for every text.
+    /// Whether some cell is quoted needlessly. A writer that does so quotes every text.
     quotes_all: bool,
-    /// Rows that each rule would lose, but for those without a text in quotation marks.
+    /// The rows that each rule would lose, excluding rows without a quoted cell.
     lost: [Lost; 15],
-    /// Those.
+    /// The rows without a quoted cell.
     unquoted: Lost,
 }
 
 impl Evidence {
-    /// Adds a row of these lines, the first of which has this number.
+    /// Records a row that consists of these lines and starts at line `number`.
     pub(super) fn add(&mut self, row: &[Look], number: u64) {
         let [first, others @ ..] = row else { return };
         let [within @ .., _] = others else {
-            // What is no row is an error elsewhere.
+            // A line that is not a row is reported elsewhere.
             if first.is_row {
                 self.add_line(first, number);
             }
@@ -53,7 +53,7 @@ impl Evidence {
         if !row.line.has_text {
             return self.add_unquoted(number);
         }
-        // One that is written properly is a row by every rule.
+        // A properly quoted row is accepted by every rule.
         if !row.is_proper_row() {
             for (rule, lost) in TextRule::all().zip(&mut self.lost) {
                 if !rule.may_begin(row) {
@@ -68,13 +68,13 @@ impl Evidence {
         lose(&mut self.unquoted, number);
     }
 
-    /// Whether every row so far has a text in quotation marks, by a writer who gives them to all texts.
+    /// Returns whether the writer quotes all texts and every row so far has a quoted cell.
     pub(super) fn quotes_every_row(&self) -> bool {
         self.quotes_all && self.unquoted.0 == 0
     }
 
-    /// The rule that loses the fewest rows, and these with the line of the first. One by which no row changes how others are
-    /// read may lose a few more than others.
+    /// Returns the rule that loses the fewest rows, and its losses. A rule under which no row affects how others are
+    /// read is preferred even if it loses a few more.
     pub(super) fn rule(&self) -> (TextRule, Lost) {
         let (lines, rows, backslashes) = (self.lines, Some(self.held), self.backslashes);
         let rule_of_file = |rule| TextRule { lines, rows, backslashes, ..rule };
@@ -88,16 +88,17 @@ impl Evidence {
             let safe = rules.iter().filter(|(rule, _)| rule.whole_rows && rule.quoted == quoted);
             safe.min_by_key(fewest).filter(is_rare)
         };
-        // Where every row has a text in quotation marks, a line without is one of a text: nobody adds rows by writing lines.
+        // If every row has a quoted cell, a line without one is a continuation, so a cell's content cannot inject
+        // rows.
         let quoted = if self.quotes_every_row() { of(true) } else { None };
         let best = quoted.or_else(|| of(false)).or_else(|| of(true)).or_else(|| {
-            // Rows without a text may come later, so that this rule is for files that have none.
+            // Rows without a quoted cell may be added later, so the fallback excludes the rules that require one.
             rules.iter().filter(|(rule, _)| !rule.quoted).min_by_key(fewest)
         });
         best.copied().unwrap_or((TextRule::unknown(0), (0, 0)))
     }
 
-    /// What a rule loses, with rows that have no text in quotation marks if it takes one.
+    /// Returns a rule's losses, adding the rows without a quoted cell if the rule requires one.
     fn with_unquoted(&self, rule: TextRule, lost: Lost) -> Lost {
         match (rule.quoted, lost, self.unquoted) {
             (false, ..) | (_, _, (0, _)) => lost,

@@ -1,8 +1,8 @@
-//! Where a CSV file's header is, and what separates its cells.
+//! Detects the header and delimiter of a CSV file.
 //!
-//! The separator is seen from the header alone. How many lines stand above it (a title, remarks) is guessed from the
-//! lines below, too, and so is where a name in quotation marks ends. So a node does that once, when a dataset is
-//! registered, and keeps the numbers: else a record could decide what is the header.
+//! The delimiter is detected from the header alone. The number of title lines above it, and the end of a quoted column
+//! name, also depend on the lines below. A node therefore detects them once, at registration, and stores them.
+//! Otherwise a record could change which line is the header.
 
 use std::io::Read;
 
@@ -11,31 +11,31 @@ use super::records::{Records, Texts};
 use super::title;
 use crate::error::DataError;
 
-/// What separates cells, the likeliest first.
+/// Candidate delimiters, the most likely first.
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
-/// Lines above a header that are looked through.
+/// Maximum number of lines that are searched for the header.
 pub(super) const MOST_ABOVE: usize = 20;
 
-/// Longest name of a column below a title.
+/// Maximum length in bytes of a column name in a header below a title.
 const LONGEST_NAME: usize = 64;
 
-/// Which lines of a file are its header.
+/// The position of the header in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Place {
-    /// Lines above it.
+    /// Number of lines above the header.
     pub(super) above: usize,
-    /// Its own lines.
+    /// Number of lines that the header spans.
     pub(super) lines: usize,
     /// The lines above the header that would be detected without one of the rows, if that gives another header.
     pub(super) other_above: Option<usize>,
 }
 
-/// Reads the header and says where it is: `above` and `lines` if that is known, else as it looks. With `fixed` the
-/// separator is as somebody said.
+/// Reads the header and returns it with its position. `above` and `lines` are detected if they are `None`. If `fixed`
+/// is true, the declared delimiter is kept.
 ///
 /// # Errors
-/// [`DataError::Empty`] without a header, or from the source.
+/// [`DataError::Empty`] if there is no header, or an I/O error.
 pub(super) fn read<R: Read>(
     records: &mut Records<R>,
     fixed: bool,
@@ -103,7 +103,7 @@ fn detect_without_a_row(lines: &[&[u8]], found: (usize, u8), fixed: Option<u8>) 
     })
 }
 
-/// The separator that a first line for Excel names.
+/// Returns the delimiter that an Excel `sep=` line declares.
 pub(super) fn said(line: &[u8]) -> Option<u8> {
     if let [b's', b'e', b'p', b'=', separator] = line.trim_ascii() {
         Some(*separator)
@@ -112,10 +112,10 @@ pub(super) fn said(line: &[u8]) -> Option<u8> {
     }
 }
 
-/// How many lines stand above the header, and the separator.
+/// Returns the number of lines above the header, and the delimiter.
 fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
     let (mut said, mut title): (_, Option<(usize, u8, bool)>) = (fixed, None);
-    // Whether an empty line has come, and whether the title has more than one line.
+    // `gap`: an empty line has occurred. `long`: the title has more than one line.
     let (mut gap, mut long) = (false, false);
     for (above, line) in lines.iter().copied().enumerate().take(MOST_ABOVE) {
         let text = line.trim_ascii();
@@ -136,15 +136,16 @@ fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
         match title {
             _ if filled == 0 => gap = true,
             None if filled > 1 => return (above, delimiter),
-            // One name: a table of one column, or a title. A title is padded or stands apart.
+            // A single name is a one-column table or a title. A title is padded with delimiters or followed by an
+            // empty line.
             None => title = Some((above, delimiter, names.len() > 1)),
-            // A text that goes on in the next line is none of a title.
+            // A quoted cell that continues on the next line is not part of a title.
             Some((first, delimiter, padded)) if is_open(line) && (long || !(padded || gap)) => {
                 return (first, delimiter);
             }
             Some((.., padded)) if filled > 1 && (padded || gap) && are_names(&names) => {
                 let below = lines.iter().skip(above + 1).find(|line| !line.trim_ascii().is_empty());
-                // Lines below each other may be texts, too: then no row goes with these names.
+                // Consecutive lines may also be a column of texts, in which case no row matches these names.
                 if !long || below.is_some_and(|row| cells(row, delimiter).len() == names.len()) {
                     return (above, delimiter);
                 }
@@ -158,8 +159,8 @@ fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
     title.map_or((0, said.unwrap_or(b',')), |(above, delimiter, _)| (above, delimiter))
 }
 
-/// What separates the cells of a header that begins with the first of these lines. Where its first name goes over several
-/// lines, the separator comes after them.
+/// Returns the delimiter of a header that starts at the first line. If its first name spans several lines, the
+/// delimiter is sought after them.
 pub(super) fn separator_of_header(lines: &[&[u8]]) -> u8 {
     let first = lines.first().copied().unwrap_or_default();
     let alone = separator(first);
@@ -172,14 +173,14 @@ pub(super) fn separator_of_header(lines: &[&[u8]]) -> u8 {
     }
 }
 
-/// What separates most cells of a line.
+/// Returns the delimiter that splits a line into the most cells.
 fn separator(line: &[u8]) -> u8 {
     let count = |delimiter: &u8| cells(line, *delimiter).len();
-    // Of several the last counts for `max_by_key`, and the likeliest should.
+    // `max_by_key` returns the last maximum, so reverse to prefer the most likely delimiter.
     DELIMITERS.into_iter().rev().max_by_key(count).unwrap_or(b',')
 }
 
-/// The cells of a line, without white space; separators in quotation marks are none.
+/// Splits a line into trimmed cells, ignoring delimiters inside quotation marks.
 pub(super) fn cells(line: &[u8], delimiter: u8) -> Vec<&[u8]> {
     let mut quoted = false;
     let split = line.split(|byte| {
@@ -194,7 +195,7 @@ pub(super) fn is_open(line: &[u8]) -> bool {
     line.iter().filter(|byte| **byte == b'"').count() % 2 == 1
 }
 
-/// Whether a row below a title is one of names: short ones, all different, and no numbers.
+/// Returns whether cells look like column names: short, distinct and not numeric.
 pub(super) fn are_names(cells: &[&[u8]]) -> bool {
     let mut names: Vec<_> = cells.iter().filter(|name| !name.is_empty()).collect();
     let all = names.len();
@@ -211,7 +212,7 @@ mod tests {
     fn header(text: &str) -> (u64, u8, Vec<String>) {
         let mut records = Records::new(text.as_bytes(), b',').unwrap();
         let (header, Place { above, lines, .. }) = read(&mut records, false, None, None).unwrap();
-        // What was found is found again without looking.
+        // The stored format gives the same result without detection.
         let mut again = Records::new(text.as_bytes(), b',').unwrap();
         let (known, _) = read(&mut again, false, Some(above), Some(lines)).unwrap();
         assert!(known.iter().eq(header.iter()) && again.delimiter == records.delimiter, "{text:?}");

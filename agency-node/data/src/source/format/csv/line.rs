@@ -1,7 +1,7 @@
-//! One line of a CSV file by itself: its cells, and whether a text in quotation marks is open at its end.
+//! Parses a single CSV line into cells, and reports whether a quoted cell is still open at its end.
 //!
-//! Knows no other line. Marks within texts are written twice, or behind a backslash as Spark and MySQL do; which of the
-//! two is meant, the line itself says.
+//! Parsing never looks at other lines. Quotation marks within a cell are doubled, or escaped with a backslash as in
+//! Spark and MySQL. The style is inferred from the line itself.
 
 use memchr::{memchr, memchr2, memmem};
 
@@ -10,43 +10,43 @@ use super::record::Record;
 /// A quotation mark.
 pub(super) const MARK: u8 = b'"';
 
-/// How a mark within a text is written.
+/// The escape style for a quotation mark within a quoted cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Escape {
-    /// Twice.
+    /// The mark is doubled.
     Doubled,
-    /// Twice or behind a backslash.
+    /// The mark is doubled or preceded by a backslash.
     Backslash,
 }
 
-/// What stands behind the mark that opens a text, on its line.
+/// The content that directly follows an opening quotation mark on its line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Behind {
-    /// Something of the text.
+    /// Ordinary text.
     Text,
-    /// What separates cells.
+    /// The delimiter.
     Separator,
-    /// Nothing.
+    /// The end of the line.
     Nothing,
 }
 
-/// What a line is.
+/// The quoting properties of a parsed line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Line {
-    /// The text that the line leaves open, by what stands behind its mark.
+    /// Set if the line leaves a quoted cell open, to the content that follows its opening mark.
     pub(super) open: Option<Behind>,
-    /// Whether marks stand only where writers that quote properly have them.
+    /// Whether all quotation marks are in valid positions.
     pub(super) is_proper: bool,
-    /// Whether something stands between a text's closing mark and the next cell.
+    /// Whether there is text between a closing quotation mark and the next delimiter.
     pub(super) has_rest: bool,
-    /// Whether a text in quotation marks begins and ends on it that has more than such marks, and that
-    /// [is not a gap](is_gap_between_texts).
+    /// Whether the line contains a complete quoted cell that has content other than quotation marks and [is not a
+    /// gap](is_gap_between_texts).
     pub(super) has_text: bool,
-    /// Whether one of these could do without its marks.
+    /// Whether such a cell would not have needed quoting.
     pub(super) quotes_needlessly: bool,
 }
 
-/// Reads a line where a row begins, which is `width` cells wide.
+/// Parses the first line of a row in a table of `width` columns, and infers its escape style.
 pub(super) fn begin(
     line: &[u8],
     delimiter: u8,
@@ -70,7 +70,8 @@ pub(super) fn begin(
     (doubled, Escape::Doubled)
 }
 
-/// Adds a line's cells to a record. `within` is what stood behind the mark of the text in which the line begins.
+/// Appends a line's cells to a record. `within` is the previous line's `open` state if this line continues a quoted
+/// cell.
 pub(super) fn go_on(
     line: &[u8],
     delimiter: u8,
@@ -96,7 +97,7 @@ pub(super) fn go_on(
         }
         let is_text = open.is_some();
         if is_text {
-            // One that began on an earlier line is not whole here.
+            // A cell that began on an earlier line is not complete on this one.
             let begins_here = at > 0;
             match text(rest(at), escape, record) {
                 Some(length) => at += length,
@@ -115,7 +116,7 @@ pub(super) fn go_on(
         }
         let end = memchr(delimiter, rest(at));
         let cell = rest(at).get(..end.unwrap_or(usize::MAX)).unwrap_or(rest(at));
-        // White space around a text does not count, and what else is there belongs to it for want of a better place.
+        // White space after a quoted cell is ignored, and any other trailing text is appended to the cell.
         let cell = if is_text { cell.trim_ascii() } else { cell };
         found.has_rest |= is_text && !cell.is_empty();
         found.is_proper &= if is_text { cell.is_empty() } else { memchr(MARK, cell).is_none() };
@@ -128,13 +129,14 @@ pub(super) fn go_on(
     }
 }
 
-/// Whether what seems to be a quoted cell may be what stands between the end of one text and the start of the next, on a
-/// line in the middle of a row: `","` or `",5,"`.
+/// Returns whether an apparent quoted cell could instead be the gap between two quoted cells on a continuation line:
+/// `","` or `",5,"`.
 pub(super) fn is_gap_between_texts(cell: &[u8], delimiter: u8) -> bool {
     cell.first() == Some(&delimiter) && cell.last() == Some(&delimiter)
 }
 
-/// Adds a text up to its closing mark, and says where the line goes on behind that; `None` if there is none.
+/// Appends quoted text up to its closing mark. Returns the offset after the mark, or `None` if the line does not close
+/// it.
 fn text(line: &[u8], escape: Escape, record: &mut Record) -> Option<usize> {
     let mut at = 0;
     loop {
@@ -179,7 +181,7 @@ mod tests {
             (r#""a \"b\", c",1"#, [r#"a "b", c"#, "1"]),
             (r#""said \"no\" and left",1"#, [r#"said "no" and left"#, "1"]),
             (r#""said \"no\"",1"#, [r#"said "no""#, "1"]),
-            // A folder of Windows ends in a backslash, and its text there.
+            // A Windows path may end in a backslash, which does not escape the closing quote.
             (r#""C:\",1"#, [r"C:\", "1"]),
             (r#""C:\ \"x\"",1"#, [r#"C:\ "x""#, "1"]),
             (r#""a\\\"b",1"#, [r#"a\"b"#, "1"]),

@@ -1,6 +1,4 @@
-//! The lines of a CSV file: what is in memory of it, and where its lines end.
-//!
-//! Knows no cells and no quotation marks.
+//! A buffered line reader with lookahead for CSV files. It does not interpret cells or quotation marks.
 
 use std::io::{self, Read};
 
@@ -9,18 +7,18 @@ use memchr::{memchr, memchr_iter, memchr2};
 /// Bytes that are read at a time.
 pub(super) const CHUNK: usize = 1 << 18;
 
-/// Longest line; what goes on is the next one.
+/// Maximum line length in bytes. The remainder is treated as the next line.
 const LONGEST: usize = 64 << 20;
 
 /// Reads lines.
 pub(super) struct Lines<R> {
     source: R,
     buffer: Vec<u8>,
-    /// Where the next line begins.
+    /// The offset of the next line in `buffer`.
     at: usize,
     ended: bool,
     number: u64,
-    /// What ends a line: a line feed, or a carriage return where a file has no other.
+    /// The line terminator: a line feed, or a carriage return in files that use it alone.
     line_end: u8,
 }
 
@@ -28,12 +26,12 @@ impl<R: Read> Lines<R> {
     /// Reads the first bytes.
     ///
     /// # Errors
-    /// From the source.
+    /// If reading the source fails.
     pub(super) fn new(source: R) -> io::Result<Self> {
         let buffer = Vec::with_capacity(2 * CHUNK);
         let mut lines = Self { source, buffer, at: 0, ended: false, number: 1, line_end: b'\n' };
         lines.fill()?;
-        // The header's end is that of all lines.
+        // The first line's terminator applies to all lines.
         let first = memchr2(b'\n', b'\r', &lines.buffer);
         let first = first.and_then(|at| lines.buffer.get(at..));
         if matches!(first, Some([b'\r', next, ..]) if *next != b'\n') {
@@ -42,12 +40,12 @@ impl<R: Read> Lines<R> {
         Ok(lines)
     }
 
-    /// What is in memory from the next line on.
+    /// Returns the buffered bytes from the next line on.
     pub(super) fn ahead(&self) -> &[u8] {
         self.buffer.get(self.at..).unwrap_or_default()
     }
 
-    /// The lines that are in memory, without their ends.
+    /// Iterates over the buffered lines, without their terminators.
     pub(super) fn all_ahead(&self) -> impl Iterator<Item = &[u8]> {
         self.ahead().split(|byte| *byte == self.line_end).map(<[u8]>::trim_ascii_end)
     }
@@ -57,34 +55,35 @@ impl<R: Read> Lines<R> {
         self.number
     }
 
-    /// What ends a line.
+    /// Returns the line terminator.
     pub(super) fn line_end(&self) -> u8 {
         self.line_end
     }
 
-    /// Whether there is no other line.
+    /// Returns whether the input is exhausted.
     pub(super) fn is_over(&mut self) -> io::Result<bool> {
         Ok(self.ahead().is_empty() && !self.fill()?)
     }
 
-    /// The line from `from` on that ends at `end` or with the source, without its end.
+    /// Returns the line from offset `from` to `end`, or to the end of the source, without its terminator.
     pub(super) fn from(&self, from: usize, end: Option<usize>) -> &[u8] {
         let ahead = self.ahead();
         let line = ahead.get(from..end.unwrap_or(ahead.len())).unwrap_or_default();
         line.strip_suffix(b"\r").unwrap_or(line)
     }
 
-    /// Where the line ends that has the byte at `from`; `None` if the source ends with it, or it is too long.
+    /// Finds the end of the line that contains offset `from`. Returns `None` if the source ends first or the line is
+    /// too long.
     pub(super) fn end(&mut self, from: usize) -> io::Result<Option<usize>> {
         self.find(from, memchr)
     }
 
-    /// Where the next line ends, or has this byte first.
+    /// Finds the end of the next line or the first occurrence of `byte`, whichever comes first.
     pub(super) fn end_or(&mut self, byte: u8) -> io::Result<Option<usize>> {
         self.find(0, |line_end, bytes| memchr2(byte, line_end, bytes))
     }
 
-    /// The first place from `from` on that `search` finds.
+    /// Returns the first offset from `from` on that `search` finds, reading more input as needed.
     fn find(
         &mut self,
         from: usize,
@@ -103,7 +102,7 @@ impl<R: Read> Lines<R> {
         }
     }
 
-    /// Goes on behind so many bytes.
+    /// Advances by `bytes` bytes.
     pub(super) fn consume(&mut self, bytes: usize) {
         let passed = self.ahead();
         let passed = passed.get(..bytes).unwrap_or(passed);
@@ -112,7 +111,7 @@ impl<R: Read> Lines<R> {
         self.at += length;
     }
 
-    /// Reads on; `false` at the end.
+    /// Reads another chunk. Returns `false` at the end of the source.
     fn fill(&mut self) -> io::Result<bool> {
         if self.ended {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! Comma-separated values: a header line, then a row per line (or more, within quotation marks).
+//! The CSV reader: a header, then one row per line. Quoted cells may span several lines.
 
 mod evidence;
 mod header;
@@ -28,13 +28,13 @@ use crate::source::row::{Defect, Row};
 use crate::source::signature::{first_line, foreign_format};
 use crate::source::{Notes, Structure, Table};
 
-/// The text of a cell that is written `="01001"`, so that Excel keeps its zeros.
+/// Unwraps a cell written as `="01001"`, the notation that makes Excel keep leading zeros.
 fn unwrapped(cell: &[u8]) -> &[u8] {
     let text = cell.strip_prefix(b"=\"").and_then(|text| text.strip_suffix(b"\""));
     text.filter(|text| !text.contains(&b'"')).unwrap_or(cell)
 }
 
-/// Adds a row to a batch. Each of its cells is the first so many of some bytes.
+/// Adds a row to a batch. Each cell is a slice that starts with its text, and the text's length.
 #[inline(always)]
 fn add<'a>(
     dictionaries: &mut [Dictionary],
@@ -48,19 +48,19 @@ fn add<'a>(
     batch.rows += 1;
 }
 
-/// What a CSV file looks like; what is not said here is seen from it.
+/// The dialect of a CSV file. Unset fields are detected from the file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CsvForm {
-    /// What separates cells; seen from the header.
+    /// The cell delimiter; detected from the header.
     pub delimiter: Option<u8>,
-    /// Lines above the header; seen from the first lines.
+    /// Number of lines above the header; detected from the first lines.
     pub above: Option<usize>,
-    /// Lines of the header; seen from the first lines.
+    /// Number of header lines; detected from the first lines.
     pub header: Option<usize>,
-    /// Whether texts go over several lines; they may.
+    /// Whether quoted cells may span lines. They may if this is unset.
     pub multiline: Option<bool>,
-    /// How rows are told from the lines of such texts; without it they go by the marks alone, or if texts are known to
-    /// have several lines, by a rule for any such file.
+    /// The rule that distinguishes new rows from continuation lines. If it is unset, only quotation marks decide, or a
+    /// default rule if `multiline` is true.
     pub texts: Option<TextRule>,
     /// How texts are quoted. Takes precedence over `multiline` and `texts`.
     pub quoting: Option<Quoting>,
@@ -70,29 +70,30 @@ pub struct CsvForm {
 pub struct CsvTable<R> {
     records: Records<Decoded<R>>,
     header: Record,
-    /// Where that is.
+    /// The position of the header.
     place: Place,
     places: Vec<usize>,
     record: Record,
-    /// Rows of missing cells alone between others, and the line of the first; and those since the last other row.
+    /// The count and first line of all-empty rows between other rows. `blank_since` has those since the last non-empty
+    /// row.
     blank: (u64, u64),
     blank_since: (u64, u64),
     keeps_blank_rows: bool,
-    /// Of the chosen columns, once batches are read.
+    /// One dictionary per selected column, once batches are read.
     dictionaries: Vec<Dictionary>,
 }
 
 impl<R: Read> CsvTable<R> {
-    /// Reads the header, whose cells this character separates.
+    /// Opens a table with this delimiter and reads its header.
     ///
     /// # Errors
-    /// [`DataError::Empty`] without one, or from the source.
+    /// [`DataError::Empty`] if there is no header, or an I/O error.
     pub fn new(source: R, delimiter: u8) -> Result<Self, DataError> {
         let form = CsvForm { delimiter: Some(delimiter), ..CsvForm::default() };
         Self::written(source, form, None)
     }
 
-    /// As [`CsvTable::new`], of a file of this form.
+    /// Like [`CsvTable::new`], with the given dialect and encoding.
     ///
     /// # Errors
     /// As [`CsvTable::new`].
@@ -105,7 +106,7 @@ impl<R: Read> CsvTable<R> {
         let records = Records::new(Decoded::new(source, encoding), delimiter.unwrap_or(b','));
         let mut records =
             records.map_err(|source| DataError::Io { path: Default::default(), source })?;
-        // Where the header's place is known, the rows below it are not looked at.
+        // If the header's position is known, the rows below it are not examined.
         let start = if above.is_some() { first_line(records.ahead()) } else { records.ahead() };
         if let Some(what) = foreign_format(start) {
             return Err(DataError::Malformed(what.to_owned()));
@@ -146,7 +147,7 @@ impl<R: Read> CsvTable<R> {
         Self { keeps_blank_rows, ..self }
     }
 
-    /// The same error, with the line that has the column if the header stands further down than it seemed.
+    /// Refines a missing-column error if a later line contains the name and may be the real header.
     fn further_down(&self, error: DataError) -> DataError {
         let DataError::MissingColumn { column, .. } = &error else { return error };
         let lines = self.records.lines_ahead();
@@ -198,12 +199,12 @@ impl<R: Read> Table for CsvTable<R> {
         }
         if found == RecordStatus::Unquoted {
             row.set_defect(Defect::Malformed(
-                "it has no text in quotation marks, as every row had when the table was registered, and such lines are those \
-                 of texts: put its texts in quotation marks",
+                "it has no text in quotation marks, unlike every row at registration, so it looks like part of a \
+                 multi-line text: put its texts in quotation marks",
             ));
             return Ok(true);
         }
-        // An empty cell more than the header has is a separator at the end of the line.
+        // Extra empty cells come from trailing delimiters and are accepted.
         if !record.fits(width) {
             let (expected, found) = (width as u64, record.len() as u64);
             row.set_defect(Defect::Ragged { expected, found });
@@ -257,7 +258,7 @@ impl<R: Read> Table for CsvTable<R> {
 
     fn notes(&self) -> Notes {
         let (rule, lost) = self.records.evidence.rule();
-        // By such a rule texts may have several lines, also if none had them yet.
+        // A `quoted` rule permits multi-line cells even if none has occurred yet.
         let multiline = self.records.seen_multiline || rule.quoted;
         let form = CsvForm {
             delimiter: Some(self.records.delimiter),

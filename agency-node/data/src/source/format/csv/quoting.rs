@@ -19,12 +19,12 @@ pub enum Quoting {
     Standard,
     /// The same, but a backslash escapes a quotation mark, as Spark and MySQL write it.
     Backslash,
-    /// Every line is a row, for programs that write quotation marks as they come.
+    /// Every line is a row, for programs that do not escape quotation marks.
     SingleLine,
 }
 
 impl Quoting {
-    /// As it is written in a mapping.
+    /// Returns the style's name in a mapping.
     pub fn name(self) -> &'static str {
         match self {
             Self::Standard => "standard",

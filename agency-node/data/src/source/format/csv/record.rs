@@ -4,9 +4,9 @@
 #[derive(Debug, Default)]
 pub(crate) struct Record {
     text: Vec<u8>,
-    /// Where each cell begins and ends in `text`.
+    /// The range of each cell in `text`.
     cells: Vec<(usize, usize)>,
-    /// Where the cell begins that is being read.
+    /// The start of the current cell.
     start: usize,
 }
 
@@ -16,7 +16,7 @@ impl Record {
         self.cells.len()
     }
 
-    /// A cell with the white space around it; empty if there is none.
+    /// Returns an untrimmed cell, which is empty if the index is out of range.
     pub(crate) fn get(&self, at: usize) -> &[u8] {
         let range = self.cells.get(at);
         range.and_then(|(start, end)| self.text.get(*start..*end)).unwrap_or_default()
@@ -27,12 +27,12 @@ impl Record {
         (0..self.len()).map(|at| self.get(at))
     }
 
-    /// Whether there is nothing in it: an empty line, or one of separators alone.
+    /// Returns whether the line is empty or has only delimiters.
     pub(crate) fn is_blank(&self) -> bool {
         self.iter().all(|cell| cell.trim_ascii().is_empty())
     }
 
-    /// Whether it is a row of a table so many cells wide. An empty cell more is a separator at the end of the line.
+    /// Returns whether the record is a row of `width` cells. Extra empty cells from trailing delimiters are accepted.
     pub(super) fn fits(&self, width: usize) -> bool {
         self.len() >= width && (width..self.len()).all(|at| self.get(at).trim_ascii().is_empty())
     }
@@ -48,7 +48,7 @@ impl Record {
         self.start = self.text.len();
     }
 
-    /// The cell that is being read, as far as it is.
+    /// Returns the part of the current cell that has been read.
     pub(super) fn cell_so_far(&self) -> &[u8] {
         self.text.get(self.start..).unwrap_or_default()
     }

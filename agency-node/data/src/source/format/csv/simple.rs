@@ -1,29 +1,29 @@
-//! Lines that are a row under every rule, found without a copy: nearly all lines of nearly all files.
+//! A zero-copy fast path for *simple* lines, which are a row under every rule. Nearly all lines are simple.
 //!
-//! Such a line has as many cells as the header, and not only empty ones. Quotation marks stand around a whole cell, and
-//! nowhere else. Says nothing of any other line: what that is, [`super::records`] decides.
+//! A simple line has as many cells as the header, not all of them empty, and quotation marks only around whole cells.
+//! All other lines are left to [`super::records`].
 
 use super::line::{MARK, is_gap_between_texts};
 
-/// Bytes that are looked at together.
+/// Number of bytes that are scanned at once.
 const BLOCK: usize = 64;
 
-/// How the rows of a file are written.
+/// The row format that the fast path expects.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Form {
     pub(super) delimiter: u8,
     pub(super) line_end: u8,
     /// Cells of a row.
     pub(super) width: usize,
-    /// Whether a line without a text in quotation marks is no row.
+    /// Whether every row must contain a quoted cell.
     pub(super) quoted: bool,
 }
 
-/// Where a cell begins and ends, without its quotation marks.
+/// The byte range of a cell, without its quotation marks.
 pub(super) type Span = (usize, usize);
 
-/// Calls `row` with the cells of each such line at the beginning of `bytes`, `most` times at most. Returns the number of
-/// lines and of their bytes.
+/// Calls `row` with the cells of each leading simple line of `bytes`, up to `max_rows` times. Returns the number of
+/// lines and bytes consumed.
 #[inline]
 pub(super) fn read(
     bytes: &[u8],
@@ -44,21 +44,21 @@ pub(super) fn read(
     (lines, start)
 }
 
-/// Finds the cells of the line at `start` and says where the next one begins; `None` if it is not such a line.
+/// Splits the line at `start` and returns the start of the next one, or `None` if the line is not simple.
 #[inline(always)]
 fn line(stops: &mut Stops<'_>, mut start: usize, cells: &mut [Span]) -> Option<usize> {
     let Stops { bytes, form, .. } = *stops;
     let (mut has_text, last) = (false, cells.len().checked_sub(1)?);
     for (column, cell) in cells.iter_mut().enumerate() {
         let (mut at, mut byte) = stops.next()?;
-        // A carriage return before the line's end belongs to that.
+        // A carriage return before the line feed is part of the terminator.
         let end = |at: usize| {
             at - usize::from(column == last && at > start && bytes.get(at - 1) == Some(&b'\r'))
         };
         if byte != MARK {
             *cell = (start, end(at));
         } else {
-            // Blanks before a mark do not count, also where they separate cells.
+            // The general parser skips spaces before a quotation mark, even if space is the delimiter.
             if at != start || form.delimiter == b' ' {
                 return None;
             }
@@ -82,17 +82,17 @@ fn line(stops: &mut Stops<'_>, mut start: usize, cells: &mut [Span]) -> Option<u
     ((has_text || !form.quoted) && cells.iter().any(is_filled)).then_some(start)
 }
 
-/// The separators, line ends and quotation marks of some bytes, one after the other.
+/// A scanner for structural bytes: delimiters, line terminators and quotation marks.
 struct Stops<'a> {
     bytes: &'a [u8],
     form: Form,
-    /// Where the next block begins, and a bit for each stop of the one before that is still to come.
+    /// The offset of the next block. `found` has a bit for each remaining structural byte of the current block.
     next: usize,
     found: u64,
 }
 
 impl Stops<'_> {
-    /// The next one's place, and which it is.
+    /// Returns the offset and value of the next structural byte.
     #[inline(always)]
     fn next(&mut self) -> Option<(usize, u8)> {
         while self.found == 0 {
@@ -108,7 +108,7 @@ impl Stops<'_> {
         Some((at, *self.bytes.get(at)?))
     }
 
-    /// The next mark, if it is on this line.
+    /// Returns the offset of the next quotation mark, if it is on this line.
     #[inline(always)]
     fn closing(&mut self) -> Option<usize> {
         loop {
@@ -121,10 +121,10 @@ impl Stops<'_> {
     }
 }
 
-/// A bit for each byte that is a stop.
+/// Returns a bit mask of the block's structural bytes.
 #[inline(never)]
 fn stops_of(block: &[u8; BLOCK], Form { delimiter, line_end, .. }: Form) -> u64 {
-    /// A product with it has the lowest bits of eight bytes in its highest byte.
+    /// Multiplying by this constant gathers the lowest bits of eight bytes into the highest byte.
     const GATHER: u64 = 0x0102_0408_1020_4080;
     let mut flags = [0; BLOCK];
     for (flag, byte) in flags.iter_mut().zip(block) {

@@ -1,25 +1,26 @@
-//! Which lines begin a row where texts in quotation marks go over several lines.
+//! Rules that decide which lines start a row when quoted cells span several lines.
 //!
-//! Read as the standard has it, a row begins where the one before ends, so that one mark too many turns all rows up to
-//! the next mark into text. Noise for one row does not hide that. Here a line by itself says whether it begins a row,
-//! and such a line ends whatever text is open above it:
+//! Under RFC 4180 a row starts where the previous one ends, so one stray quotation mark turns all rows up to the next
+//! mark into a single cell. Noise that is calibrated to one row does not hide that. Under these rules, each line alone
+//! determines whether it starts a row, and such a line terminates any quoted cell that is still open:
 //!
-//! - A line that has all cells of a row is one (`whole_rows`). A row is then read the same whatever rows are added,
-//!   changed or taken away around it: who writes one row can make it unreadable and does nothing to any other.
-//! - In narrow tables lines of a text may look like rows. Where every row has a text in quotation marks (`quoted`), those
-//!   lines still are none: writers double each mark within a text, so that a cell in marks on such a line has nothing else
-//!   in it.
-//! - In other narrow tables only lines that open a text are certain to begin a row. Who writes one row still does nothing to
-//!   others as long as these are quoted properly, since every closing mark belongs to a text of its own. Only if another row
-//!   has a mark too many, too, can both together take the rows between them. A text holds as many lines that look like
-//!   `rows` as the one with the most did when the file was registered, and so they take no more than these.
+//! - With `whole_rows`, a line that has all cells of a row is a row. A row is then read identically whichever rows are
+//!   added, changed or removed around it, so its author can affect only that row.
+//! - In narrow tables, continuation lines may look like rows. If every row has a quoted cell (`quoted`), they can still
+//!   be recognised: writers double each quotation mark within a cell, so an apparent quoted cell on a continuation line
+//!   contains nothing but quotation marks.
+//! - In other narrow tables, only lines that open a quoted cell are certain to start a row. One row still cannot affect
+//!   properly quoted rows, because each closing mark has its own opening mark. Only two rows with stray marks can
+//!   absorb the rows between them. They absorb at most `rows` rows, the largest number of row-like lines that any cell
+//!   had at registration.
 //!
-//! No rule does better there than a bound. Take k lines that are rows by themselves, with a line above that opens a text and
-//! one below that ends it. That is one row, if texts with such lines are read at all; without the two lines it is k. So one
-//! of the two changes the count by (k - 1) / 2 at least.
+//! In that last case no rule can do better than a bound. Take k lines that are valid rows, between a line that opens a
+//! quoted cell and one that closes it. If such cells are supported at all, that is one row, and without the two lines
+//! it is k rows. So one of the two lines changes the count by at least (k - 1) / 2.
 //!
-//! A text whose lines contradict the rule costs its own row. A registration stores the `quoted` rule where it fits the file
-//! (`evidence.rs`), and otherwise a [`super::Quoting`]. The other rules remain for datasets that were registered with them.
+//! A cell whose lines contradict the rule invalidates only its own row. Registration stores the `quoted` rule if it
+//! fits the file (`evidence.rs`), and otherwise a [`super::Quoting`]. The other rules remain for datasets that were
+//! registered with them.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -27,24 +28,24 @@ use serde::Deserialize;
 use super::line::{Behind, Line};
 use super::record::Record;
 
-/// How rows are told from the lines of texts.
+/// The rule that distinguishes new rows from continuation lines of a quoted cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TextRule {
-    /// Whether a line with all cells of a row is one, whatever text is open above it.
+    /// Whether a line with all cells of a row always starts a row, even inside an open quoted cell.
     pub whole_rows: bool,
-    /// Whether the first line of every row has a text in quotation marks, or begins one: a line without is no row.
+    /// Whether the first line of every row must contain or open a quoted cell.
     #[serde(default)]
     pub quoted: bool,
-    /// Most lines of a text, where whole rows do not end it.
+    /// Maximum lines in a quoted cell, unless `whole_rows` is set.
     pub lines: u64,
-    /// Most lines of a text that look like whole rows, where these do not end it; as many as `lines` if left out.
+    /// Maximum row-like lines in a quoted cell, unless `whole_rows` is set; equal to `lines` if left out.
     pub rows: Option<u64>,
-    /// Whether cells without quotation marks around them may have some in them: `6"`.
+    /// Whether unquoted cells may contain quotation marks, as in `6"`.
     pub loose_marks: bool,
-    /// In which cells a mark at the end of a line opens a text; in others it closes one.
+    /// The cells in which a quotation mark at the end of a line opens a quoted text. In other cells it closes one.
     pub open_ends: OpenEnds,
-    /// Whether a mark within a text over several lines stands behind a backslash, as Spark and MySQL write it.
+    /// Whether quotation marks in multi-line cells are escaped with a backslash, as in Spark and MySQL.
     pub backslashes: bool,
 }
 
@@ -52,16 +53,16 @@ pub struct TextRule {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OpenEnds {
-    /// All but a row's first.
+    /// Every cell except the first of a row.
     Later,
-    /// None.
+    /// No cell.
     None,
-    /// All.
+    /// Every cell.
     All,
 }
 
 impl OpenEnds {
-    /// As it is written in a mapping.
+    /// Returns the value's name in a mapping.
     pub fn name(self) -> &'static str {
         match self {
             Self::Later => "later",
@@ -71,11 +72,11 @@ impl OpenEnds {
     }
 }
 
-/// Lines of a text, of a file that was registered before this was looked for.
+/// Maximum lines in a quoted cell, for files that were registered before this limit was detected.
 const MOST_LINES: u64 = 1000;
 
 impl TextRule {
-    /// Every rule, the one that promises most first; how long texts are is for the file to say.
+    /// Returns all candidate rules, strongest first. Their line limits are filled in from the file later.
     pub(super) fn all() -> impl Iterator<Item = Self> {
         let ends = [OpenEnds::Later, OpenEnds::None, OpenEnds::All];
         let kinds = [(true, false), (true, true), (false, false), (false, true)];
@@ -89,11 +90,12 @@ impl TextRule {
                 ..Self::unknown(0)
             })
         };
-        // With loose marks the line of a text could have one, too.
+        // `quoted` is not combined with `loose_marks`, because a continuation line could then also contain a quoted
+        // cell.
         kinds.into_iter().chain([(true, false, true)]).flat_map(rules)
     }
 
-    /// For a file of which nobody has said more than that texts go over several lines.
+    /// Returns the default rule for a file that is only known to have multi-line cells.
     pub(super) fn unknown(width: usize) -> Self {
         // Sentences often have one comma, and rarely as many as a row of several cells.
         Self {
@@ -107,18 +109,18 @@ impl TextRule {
         }
     }
 
-    /// Whether a text may have so many lines that look like whole rows.
+    /// Returns whether a quoted cell may contain this many row-like lines.
     pub(super) fn may_hold(&self, rows: u64) -> bool {
         self.whole_rows || rows <= self.rows.unwrap_or(self.lines)
     }
 
-    /// Whether a line begins a row, wherever it stands.
+    /// Returns whether a line starts a row regardless of its context.
     pub(super) fn begins_row(&self, look: &Look) -> bool {
         let Look { line, cells, is_row, is_narrower } = *look;
         (line.is_proper || self.loose_marks)
             && match line.open {
                 None => self.whole_rows && is_row && (!self.quoted || line.has_text),
-                // What stands between a closing mark and the next cell looks just so.
+                // This is indistinguishable from a closing quotation mark followed by a delimiter.
                 Some(Behind::Separator) => false,
                 Some(Behind::Text) => is_narrower,
                 Some(Behind::Nothing) => match self.open_ends {
@@ -129,38 +131,38 @@ impl TextRule {
             }
     }
 
-    /// Whether a line with quotation marks may be a row's first, where one has to begin. One that is a row and could be
-    /// taken for a text's line is none: what stands above it would decide.
+    /// Returns whether a line with quotation marks is accepted where a row must start. A row that could also be a
+    /// continuation line is rejected, because the preceding lines would decide how it is read.
     pub(super) fn may_begin(&self, look: &Look) -> bool {
         self.begins_row(look) || (look.line.open.is_none() && !(self.whole_rows && look.is_row))
     }
 
-    /// Whether a text, which would have so many lines, ends before this one without being closed.
+    /// Returns whether an open quoted cell, which would have `lines` lines, is cut off unclosed before this line.
     pub(super) fn ends_text(&self, look: &Look, lines: u64) -> bool {
         self.begins_row(look) || (!self.whole_rows && lines > self.lines)
     }
 }
 
-/// A line of a file by itself.
+/// The classification of a line in isolation.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Look {
     pub(super) line: Line,
-    /// Cells that end on it.
+    /// Number of cells that end on the line.
     cells: usize,
-    /// Whether it has all cells of a row, and not only empty ones.
+    /// Whether the line has all cells of a row, not all of them empty.
     pub(super) is_row: bool,
-    /// Whether a text that it leaves open may be a cell of a row.
+    /// Whether the line has fewer cells than a row, so that its open quoted cell could belong to one.
     is_narrower: bool,
 }
 
 impl Look {
-    /// Looks at a line whose cells are in `record`, of a table so many cells wide.
+    /// Classifies a line whose cells are in `record`, for a table of `width` columns.
     pub(super) fn of(line: Line, record: &Record, width: usize) -> Self {
         let is_row = line.open.is_none() && record.fits(width) && !record.is_blank();
         Self { line, cells: record.len(), is_row, is_narrower: record.len() < width }
     }
 
-    /// Whether it is a row that is written properly.
+    /// Returns whether the line is a complete, properly quoted row.
     pub(super) fn is_proper_row(&self) -> bool {
         self.is_row && self.line.is_proper
     }

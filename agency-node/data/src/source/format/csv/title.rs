@@ -1,13 +1,13 @@
-//! Titles that pass for a header: those directly above it, and those with a separator in them.
+//! Detects titles that could be mistaken for the header: those directly above it, and those that contain a delimiter.
 //!
-//! The header below does not fit such a title, so a table that can be read keeps the header that it has. Names with
-//! numbers below them tell that there is one.
+//! A later line is taken as the header only if it does not fit the title's width, so a readable table keeps its header.
+//! The evidence for a header is a line of names with numbers below them.
 
 use super::header::{MOST_ABOVE, are_names, cells, is_open, said, separator_of_header};
 use crate::source::column_key;
 
-/// Where the header is, and its separator, if what was `found` is a title above it. With `fixed` the separator is as
-/// somebody said.
+/// Returns the real header's line and delimiter if the `found` header is a title above it. `fixed` is a declared
+/// delimiter.
 pub(super) fn header_below(
     lines: &[&[u8]],
     found: (usize, u8),
@@ -15,10 +15,10 @@ pub(super) fn header_below(
 ) -> Option<(usize, u8)> {
     let (first, delimiter) = found;
     let fixed = fixed.or_else(|| lines.first().copied().and_then(said));
-    // What goes over several lines is a text and no title.
+    // A quoted cell that spans lines is not a title.
     let title = lines.get(first).filter(|line| !is_open(line))?;
     let (width, mut rows) = (cells(title, delimiter).len(), 0);
-    // Lines come without the white space at their end, which may be cells.
+    // Trailing white space was trimmed from the lines, and may have delimited cells.
     if width > 1 && (delimiter.is_ascii_whitespace() || !is_text(title, delimiter)) {
         return None;
     }
@@ -35,7 +35,8 @@ pub(super) fn header_below(
                 return Some((at, separator));
             }
         } else if width > 1 && cells(line, delimiter).into_iter().any(is_number) {
-            // One may be a remark (`as of, 2024`). Several are a table, and another one stands below it.
+            // One such line may be a note (`as of, 2024`). Several are a table, and any later header belongs to
+            // another table.
             rows += 1;
             if rows > 1 {
                 return None;
@@ -45,7 +46,7 @@ pub(super) fn header_below(
     None
 }
 
-/// The place of the first line that has a cell with this name of a column.
+/// Returns the index of the first line that has a cell with this column name.
 pub(super) fn line_with<'a>(
     lines: impl Iterator<Item = &'a [u8]>,
     delimiter: u8,
@@ -62,7 +63,8 @@ pub(super) fn line_with<'a>(
         .position(|line| has(line, delimiter) || has(line, separator_of_header(&[line])))
 }
 
-/// Whether these are names, with numbers in a column below. Most lines below have to be rows, and the first one.
+/// Returns whether these are names with a mostly numeric column below. The first line below, and most others, must be
+/// rows.
 fn is_header(names: &[&[u8]], separator: u8, below: &[&[u8]]) -> bool {
     let width = names.len();
     let filled = names.iter().filter(|name| !name.is_empty()).count();
@@ -80,15 +82,15 @@ fn is_header(names: &[&[u8]], separator: u8, below: &[&[u8]]) -> bool {
     below.first().is_some_and(is_row) && 2 * rows.len() > below.len() && (0..width).any(has_numbers)
 }
 
-/// Whether a line is a row of a table this wide. Empty cells at its end are missing where white space separates them.
+/// Returns whether a line is a row of `width` cells. With a white-space delimiter, trailing empty cells may be absent.
 fn fits(line: &[u8], delimiter: u8, width: usize) -> bool {
     let cells = cells(line, delimiter);
     let is_whole = cells.len() >= width || (delimiter.is_ascii_whitespace() && cells.len() > 1);
     is_whole && cells.iter().skip(width).all(|cell| cell.is_empty())
 }
 
-/// Whether a line with separators reads as a text: with a blank after one of them, or with a number. Other lines are names,
-/// and stay the header whatever the rows below are.
+/// Returns whether a line looks like prose: it has a space after a delimiter, or a number. Any other line stays the
+/// header, regardless of the rows below.
 fn is_text(line: &[u8], delimiter: u8) -> bool {
     line.windows(2).any(|pair| pair == [delimiter, b' '])
         || cells(line, delimiter).into_iter().any(is_number)
@@ -112,7 +114,7 @@ mod tests {
         while table.next(&mut row).unwrap() {
             rows += usize::from(row.defect().is_none());
         }
-        // What was found is found again without looking.
+        // The stored format gives the same result without detection.
         let known = CsvForm { delimiter: form.delimiter, ..table.notes().form.unwrap() };
         let again = CsvTable::written(text.as_bytes(), known, None).unwrap();
         assert_eq!(again.names(), table.names(), "{text:?}");
@@ -143,15 +145,15 @@ mod tests {
     #[test]
     fn a_table_that_can_be_read_keeps_its_header() {
         for (text, width, rows) in [
-            // Texts in one column, and of several lines.
+            // Single-column texts, including multiline ones.
             ("text\nyou; me\nthem; us\n", 1, 2),
             ("text\n\"Results:\na,b\n1,2\n3,4\"\n", 1, 1),
             // Separators at the end of lines.
             ("name,town,age\nAnna,Ulm,,\nBob,Bonn,33,\nEve,Ulm,44,\n", 3, 3),
             ("name\ttown\t\nAnna\tUlm\tx\nBob\tBonn\t33\nEve\tUlm\t44\n", 3, 3),
-            // Names stay the header, whatever is below.
+            // A line of column names stays the header, whatever follows it.
             ("a,c,y\n0,\"\"\n,1\n,1\n", 3, 0),
-            // Rows of another table are not passed over: they are an error.
+            // Rows of a second table are reported as errors, not silently skipped.
             ("age,ill\n45,1\n33,0\nno,age,ill\n1,45,1\n2,33,0\n3,20,0\n", 2, 2),
         ] {
             let (names, found) = read(text, CsvForm::default());

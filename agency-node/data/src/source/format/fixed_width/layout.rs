@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::source::{self, Reading, Row, column_key};
 
-/// Longest record, in bytes, and so the last position that a field may have.
+/// Maximum record length in bytes, which is also the last position that a field may have.
 pub(super) const MAX_RECORD_BYTES: usize = 1 << 20;
 
-/// Most implied decimal places.
+/// Maximum number of implied decimal places.
 const MAX_DECIMALS: usize = 15;
 
 /// One field of a fixed-width record.
@@ -34,11 +34,11 @@ pub struct Field {
     decimals: Option<usize>,
 }
 
-/// A checked field.
+/// A validated field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Span {
     pub(super) name: String,
-    /// Zero-based characters.
+    /// The zero-based character range.
     pub(super) range: std::ops::Range<usize>,
     pub(super) decimals: usize,
 }
@@ -49,10 +49,11 @@ pub(super) struct Span {
 pub struct Layout(pub(super) Vec<Span>);
 
 impl Layout {
-    /// Reads a layout from a table with a row for each field, whose columns are the keys of [`Field`]. Others are ignored.
+    /// Reads a layout from a table with a row for each field, whose columns are the keys of [`Field`]. Others are
+    /// ignored.
     ///
     /// # Errors
-    /// What is wrong with the file or a field.
+    /// A description of the problem with the file or a field.
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, String> {
         const KEYS: [&str; 5] = ["name", "start", "end", "width", "decimals"];
         let path = path.as_ref();

@@ -34,7 +34,8 @@ pub(crate) struct FixedWidthTable<R> {
     line: u64,
     lines_above: u64,
     keeps_blank_rows: bool,
-    /// Whether a short last line is a defect. Not in a registered dataset, where a row is read alike wherever it stands.
+    /// Whether a short last line is a defect. It is not in a registered dataset, where a row must be read identically
+    /// at any position.
     checks_last_line: bool,
 }
 
@@ -159,7 +160,7 @@ impl<R: Read> Table for FixedWidthTable<R> {
     }
 }
 
-/// The number that a signed string of digits is with this many implied decimal places; `None` for other texts.
+/// Parses a signed string of digits with this many implied decimal places. Returns `None` for other texts.
 fn with_implied_decimals(text: &[u8], decimals: usize) -> Option<f64> {
     let digits = text.strip_prefix(b"-").or_else(|| text.strip_prefix(b"+")).unwrap_or(text);
     if decimals == 0 || digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {

@@ -1,9 +1,8 @@
-//! A folder of files as a table: one file per record, its label the sub-folder that it lies in.
+//! A folder as a table, with one file per record and the sub-folder's name as the label.
 //!
-//! Columns are `file` (the path below the folder, with `/`), `label` (the first part of that path) and
-//! what the files hold: `text`, or the values of an image's pixels `p0`, `p1`, ... Files are read one
-//! at a time, in the order of their paths. One that cannot be read as what it should be is a row with
-//! a defect and no error, so that no file decides whether the folder can be read.
+//! The columns are `file` (the relative path, with `/`), `label` (the first component of that path) and the content:
+//! `text`, or an image's pixel values `p0`, `p1`, ... Files are read one at a time in path order. An invalid file gives
+//! a defective row rather than an error, so that no file determines whether the folder can be read.
 
 mod image;
 
@@ -17,28 +16,28 @@ use crate::source::row::{Defect, Row};
 use crate::source::{Table, decode};
 use tributary_settings::nearest::nearest;
 
-/// Largest file that is read, bytes.
+/// Maximum file size in bytes.
 const MAX_FILE: u64 = 64 << 20;
 
-/// Deepest nesting of folders.
+/// Maximum folder depth.
 const MAX_DEPTH: usize = 16;
 
-/// A folder.
+/// A table of the text or image files in a folder.
 pub struct Folder {
     root: PathBuf,
     content: Content,
-    /// Paths below the folder, in order.
+    /// The sorted relative paths.
     files: Vec<PathBuf>,
     columns: Vec<Column>,
     next: usize,
 }
 
-/// What the files are.
+/// The type of the files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Content {
     /// Text in UTF-8.
     Texts,
-    /// PNG or JPEG images, brought to one size.
+    /// PNG or JPEG images, resized to one shape.
     Images(Shape),
 }
 
@@ -47,7 +46,7 @@ enum Column {
     File,
     Label,
     Text,
-    /// One value of an image.
+    /// The index of one pixel value.
     Point(usize),
 }
 
@@ -78,7 +77,7 @@ impl Folder {
         }
     }
 
-    /// Says which file it is: also of one that cannot be used.
+    /// Sets the `file` and `label` cells, even for an unusable file.
     fn name(&self, file: &Path, row: &mut Row) {
         let name = file.to_string_lossy().replace('\\', "/");
         for (at, column) in self.columns.iter().enumerate() {
@@ -93,10 +92,10 @@ impl Folder {
         }
     }
 
-    /// Reads what is needed of a file.
+    /// Reads a file's content into the selected columns.
     ///
     /// # Errors
-    /// Why that is not possible: `is ...`, `cannot ...`.
+    /// The problem, as a phrase that follows the file name: `is ...`, `cannot ...`.
     fn fill(&self, file: &Path, row: &mut Row) -> Result<(), &'static str> {
         let needs = |column: &Column| matches!(column, Column::Text | Column::Point(_));
         let (mut bytes, needed) = (Vec::new(), self.columns.iter().any(needs));
@@ -164,7 +163,7 @@ impl Table for Folder {
     }
 }
 
-/// The name of a folder's record by its number, from 1; `None` if there is no such folder or record.
+/// Returns the file name of the record with this 1-based number, or `None` if there is no such folder or record.
 pub(crate) fn name_of(root: &Path, number: u64) -> Option<String> {
     let files = Folder::new(root, Content::Texts).ok()?.files;
     let file = files.get(usize::try_from(number).ok()?.checked_sub(1)?)?;
@@ -173,10 +172,10 @@ pub(crate) fn name_of(root: &Path, number: u64) -> Option<String> {
 
 fn read(path: &Path) -> Result<Vec<u8>, &'static str> {
     if fs::metadata(path).is_ok_and(|meta| meta.len() > MAX_FILE) {
-        return Err("has more than 64 MiB");
+        return Err("is larger than 64 MiB");
     }
     fs::read(path).map_err(|error| match error.kind() {
-        ErrorKind::PermissionDenied => "cannot be read: this user may not",
+        ErrorKind::PermissionDenied => "cannot be read: permission denied",
         _ => "cannot be read",
     })
 }
@@ -192,7 +191,7 @@ fn list(
     for entry in fs::read_dir(&dir).map_err(io)? {
         let entry = entry.map_err(io)?;
         let (name, kind) = (entry.file_name(), entry.file_type().map_err(io)?);
-        // What Windows leaves in folders is not a record either.
+        // Windows metadata files are not records either.
         let hidden = ["desktop.ini", "thumbs.db"];
         let lower = name.to_string_lossy().to_lowercase();
         if lower.starts_with('.') || hidden.contains(&lower.as_str()) {

@@ -52,7 +52,7 @@ fn texts_have_their_folder_as_label() {
         ]
     );
     let error = table().select(&["labels".into()]).unwrap_err().to_string();
-    assert!(error.contains("is \"label\" meant?"), "{error}");
+    assert!(error.contains("did you mean \"label\"?"), "{error}");
     assert!(table().select(&["p0".into()]).is_err());
     assert!(Folder::new(&dir.path().join("none"), Content::Texts).is_err());
 }
@@ -64,14 +64,14 @@ fn texts_that_cannot_be_used_are_named() {
     write(dir.path(), "ham/empty.txt", b" \n");
     write(dir.path(), "spam/old.txt", b"gr\xfc\xdfe");
     write(dir.path(), "spam/vast.txt", b"");
-    // Without a byte on the disk.
+    // A sparse file, which uses no disk space.
     let vast = fs::File::options().write(true).open(dir.path().join("spam/vast.txt")).unwrap();
     vast.set_len(MAX_FILE + 1).unwrap();
     let bad = bad_files(&mut Folder::new(dir.path(), Content::Texts).unwrap()).unwrap();
     let said: Vec<String> = bad.iter().map(|(name, why)| format!("{name} {why}")).collect();
     assert_eq!(said[0], "ham/empty.txt is empty");
     assert!(said[1].starts_with("spam/old.txt is not UTF-8"), "{said:?}");
-    assert_eq!(said[2..], ["spam/vast.txt has more than 64 MiB"]);
+    assert_eq!(said[2..], ["spam/vast.txt is larger than 64 MiB"]);
 }
 
 fn png((width, height): (u32, u32), colours: ColorType, depth: BitDepth, values: &[u8]) -> Vec<u8> {
@@ -83,7 +83,7 @@ fn png((width, height): (u32, u32), colours: ColorType, depth: BitDepth, values:
     out
 }
 
-/// A JPEG of 40 by 20 points, the upper half of shade 200 and the lower one of 100.
+/// A JPEG of 40 by 20 pixels, the upper half of shade 200 and the lower one of 100.
 const HALVES: &str = "\
     ffd8ffe000104a46494600010100000100010000ffdb0043000d090a0b0a080d0b0a0b0e0e0d0f13201513121213271c\
     1e17202e2931302e292d2c333a4a3e333646372c2d405741464c4e525352323e5a615a50604a51524fffc0000b080014\
@@ -117,18 +117,18 @@ fn images_are_brought_to_one_size_and_bad_files_cost_themselves() {
     let none = Assets::none();
     let (data, skipped) = Dataset::read_table_tolerant(&mut table(), &spec, &none).unwrap();
     assert_eq!((data.len(), skipped.malformed), (2, 4));
-    // The owner hears which files these are, and why.
+    // Strict reading reports the unusable files and the reasons.
     let strict = Dataset::read_table(&mut table(), &spec, &none).unwrap_err().of_file(dir.path());
     let said = strict.to_string();
-    assert!(said.starts_with("\"top/c.png\": is damaged or cut short"), "{said}");
+    assert!(said.starts_with("\"top/c.png\": is damaged or truncated"), "{said}");
     let bad = bad_files(&mut table()).unwrap();
     let said: Vec<String> = bad.iter().map(|(name, why)| format!("{name} {why}")).collect();
     assert_eq!(said[1], "top/d.gif is neither PNG nor JPEG");
-    assert!(said[2].starts_with("top/e.png is damaged or cut short"), "{said:?}");
+    assert!(said[2].starts_with("top/e.png is damaged or truncated"), "{said:?}");
     assert_eq!(said[3..], ["top/f.png is empty"]);
     let mut inputs = Vec::new();
     data.features(&[1], &Normalisation::identity(0), &mut inputs);
-    // 200 and 100 of 255, and a little of each other where the halves meet.
+    // Levels 200 and 100 out of 255, slightly blended where the halves meet.
     let near = |value: f32, expected: f32| (value - expected / 255.0).abs() < 0.07;
     assert!(inputs[..2].iter().all(|v| near(*v, 200.0)), "{inputs:?}");
     assert!(inputs[2..].iter().all(|v| near(*v, 100.0)), "{inputs:?}");
@@ -167,7 +167,7 @@ fn colours_of_a_point_stand_together() {
     shape.check().unwrap();
 }
 
-/// Whatever a file keeps of a point, it is read as shades or as red, green and blue.
+/// Every PNG pixel format is read as greyscale or RGB.
 #[test]
 fn every_kind_of_png_is_read() {
     use ColorType::{Grayscale, GrayscaleAlpha, Rgb, Rgba};
@@ -190,7 +190,7 @@ fn every_kind_of_png_is_read() {
     }
 }
 
-/// Shades that Pillow 13 gives with `convert("L")`.
+/// The expected grey levels come from Pillow 13's `convert("L")`.
 #[test]
 fn colours_become_the_shades_that_pillow_gives() {
     let colours = [

@@ -1,8 +1,8 @@
-//! JSON lines: one object per line, its keys the columns.
+//! The JSON lines reader: one object per line, whose keys are the columns.
 //!
-//! A key that an object lacks is a missing cell, in whatever row: which keys there are depends on
-//! records, so whether a column exists must never decide anything. Keys inside of objects are
-//! reached with a point (`visit.date`); arrays are not cells, and only jobs on conversations read them.
+//! An absent key is a missing cell in any row. The set of keys depends on the records, so no outcome may depend on
+//! whether a column exists. Nested keys are addressed with a dot (`visit.date`). Arrays are not cells, and only
+//! conversation jobs read them.
 
 mod texts;
 
@@ -19,7 +19,7 @@ use crate::source::row::{Cell, Defect, Row};
 use crate::source::{Notes, Table};
 use tributary_value::matching::fold;
 
-/// Longest line that is read, bytes.
+/// Maximum line length in bytes.
 const MAX_LINE: u64 = 64 << 20;
 
 /// Longest line whose arrays are kept, bytes. Parsing one takes many times its length in memory.
@@ -28,10 +28,10 @@ const MAX_LINE_WITH_LISTS: usize = 4 << 20;
 /// Deepest nesting of objects.
 const MAX_DEPTH: usize = 16;
 
-/// From here on a number has no place among whole ones of 64 bits.
+/// 2^63, from which a float no longer fits an `i64`.
 const WHOLE: f64 = 9_223_372_036_854_775_808.0;
 
-/// What pandas writes unless it is told otherwise, and others who have a table by columns.
+/// The message for column-oriented JSON, which pandas writes by default.
 const BY_COLUMNS: &str = "one object with whole columns: JSON lines have an object per record, as pandas' \
                           `to_json(orient=\"records\", lines=True)` writes them";
 
@@ -41,31 +41,31 @@ pub struct JsonLines<R> {
     columns: Columns,
     text: Vec<u8>,
     line: u64,
-    /// Whether the first line holds whole columns, and no other has come.
+    /// Whether the only line so far holds whole columns.
     by_columns: Option<bool>,
 }
 
-/// Keys that are remembered with what column they are; others are looked up again.
+/// Maximum number of keys whose column lookup is cached.
 const KNOWN_KEYS: usize = 10_000;
 
-/// Where the value of a key goes.
+/// Maps JSON keys to cell positions.
 #[derive(Default)]
 struct Columns {
     width: usize,
-    /// Cells of each column, by its name as it is asked for.
+    /// The cell positions of each selected column, by exact name.
     of: HashMap<String, Vec<usize>>,
-    /// Those names by their letters alone; `None` where two have the same.
+    /// The exact name for each folded name, or `None` if two selected names fold to it.
     alike: HashMap<String, Option<String>>,
-    /// What keys that are not names came to.
+    /// Cached lookups of keys that are not exact names.
     known: RefCell<HashMap<String, Option<String>>>,
-    /// Whether any column lies inside of an object.
+    /// Whether any selected column is nested in an object.
     nested: bool,
     /// Whether the arrays of the current line are kept.
     keeps_lists: std::cell::Cell<bool>,
 }
 
 impl Columns {
-    /// The cells of a key, and whether it is the very name.
+    /// Returns a key's cell positions, and whether the name matched exactly.
     fn find(&self, key: &str) -> Option<(&Vec<usize>, bool)> {
         if let Some(places) = self.of.get(key) {
             return Some((places, true));
@@ -86,12 +86,12 @@ impl Columns {
 }
 
 impl<R: Read> JsonLines<R> {
-    /// A table of any source.
+    /// Creates a reader that detects the encoding.
     pub fn new(source: R) -> Self {
         Self::written(source, None)
     }
 
-    /// As [`JsonLines::new`], in an encoding that the file does not mark.
+    /// Like [`JsonLines::new`], with the encoding to use if there is no byte order mark.
     pub fn written(source: R, encoding: Option<&'static encoding_rs::Encoding>) -> Self {
         let source = BufReader::with_capacity(1 << 18, Decoded::new(source, encoding));
         let (columns, text) = (Columns::default(), Vec::new());
@@ -106,8 +106,8 @@ impl<R: Read> JsonLines<R> {
         self
     }
 
-    /// The next line without its end; `None` after the last. `Some(false)` if it is too long, which
-    /// is skipped without being kept.
+    /// Reads the next line into `text`. Returns `None` at the end, and `Some(false)` if the line was too long and was
+    /// skipped.
     fn read_line(&mut self) -> std::io::Result<Option<bool>> {
         self.text.clear();
         let read = (&mut self.source).take(MAX_LINE).read_until(b'\n', &mut self.text)?;
@@ -121,7 +121,7 @@ impl<R: Read> JsonLines<R> {
         Ok((read > 0).then_some(true))
     }
 
-    /// The next line that is not empty, as [`Self::read_line`] has it.
+    /// Reads the next non-empty line, with the same result as [`Self::read_line`].
     fn next_line(&mut self) -> Result<Option<bool>, DataError> {
         loop {
             let read = self.read_line();
@@ -186,7 +186,7 @@ impl<R: Read> Table for JsonLines<R> {
         };
         let text = self.text.trim_ascii();
         self.by_columns = Some(self.by_columns.is_none() && texts::are_columns(text));
-        // Where numbers are written as words some texts are found twice; a survey counts a key once a row.
+        // The retry for `NaN` and `Infinity` reports some texts twice, but a survey counts each key once per row.
         let read = fits
             && (texts::visit(text, found)
                 || numbers(text).is_some_and(|text| texts::visit(&text, found)));
@@ -215,7 +215,7 @@ fn parse(text: &[u8], line: u64, columns: &Columns, row: &mut Row) -> bool {
     (text.len() <= MAX_LINE_WITH_LISTS && attempt(true)) || attempt(false)
 }
 
-/// The line with what Python and others write for numbers that JSON has none for; `None` if there are none.
+/// Rewrites `NaN` and `Infinity`, which Python and others emit, as valid JSON. Returns `None` if the line has neither.
 fn numbers(text: &[u8]) -> Option<Vec<u8>> {
     const WORDS: [(&[u8], &[u8]); 3] =
         [(b"-Infinity", b"\"-inf\""), (b"Infinity", b"\"inf\""), (b"NaN", b"null")];
@@ -231,7 +231,7 @@ fn numbers(text: &[u8]) -> Option<Vec<u8>> {
         rest = behind;
         match first {
             b'"' => in_text = !in_text,
-            // What a backslash hides ends no text.
+            // An escaped character does not end the string.
             b'\\' if in_text => {
                 out.extend(rest.first());
                 rest = rest.get(1..).unwrap_or_default();
@@ -266,7 +266,7 @@ impl<'de> Visitor<'de> for Object<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        // Columns that have a cell, and whether the very name gave it.
+        // The columns that are already set, and whether by an exact name.
         let mut seen: Vec<(&Vec<usize>, bool)> = Vec::new();
         let mut path = String::new();
         while let Some(key) = map.next_key::<std::borrow::Cow<'de, str>>()? {
@@ -285,9 +285,9 @@ impl<'de> Visitor<'de> for Object<'_> {
             let exact = found.is_some_and(|(_, exact)| exact);
             let mut places = found.map(|(places, _)| places);
             match seen.iter_mut().find(same) {
-                // Two cells for one column: which one counts is not ours to choose, unless one has its very name.
-                Some((_, true)) if exact => return Err(de::Error::custom("a key stands twice")),
-                Some((_, false)) if !exact => return Err(de::Error::custom("a key stands twice")),
+                // Two keys for one column are ambiguous unless exactly one of them is the exact name.
+                Some((_, true)) if exact => return Err(de::Error::custom("duplicate key")),
+                Some((_, false)) if !exact => return Err(de::Error::custom("duplicate key")),
                 Some((_, true)) => places = None,
                 Some(other) => {
                     other.1 = true;
@@ -311,7 +311,7 @@ impl<'de> Visitor<'de> for Object<'_> {
     }
 }
 
-/// A value: a cell, or an object that has some.
+/// A visitor for a value, which is a cell or a nested object.
 struct Value<'a> {
     columns: &'a Columns,
     row: &'a mut Row,
@@ -362,8 +362,9 @@ impl<'de> Visitor<'de> for Value<'_> {
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<(), E> {
-        // Programs write decimals for all of a column for the sake of one that is missing: `7.0` is the whole number that it
-        // was, and names whom it named. A longer one is rounded, as all others in the column are: who was somebody still is.
+        // One missing value makes exporters write a whole column as floats. `7.0` is therefore read as the integer 7,
+        // so that it identifies the same person. Larger values are rounded like all others in the column, and remain
+        // valid identifiers.
         let is_whole = value.fract() == 0.0 && value.abs() < WHOLE;
         self.places.iter().for_each(|at| match is_whole {
             true => self.row.set_integer(*at, value as i64),

@@ -1,4 +1,4 @@
-//! Every text of a line with the column that it is in, whatever columns there are.
+//! Visits every string of a JSON line with its column name, without a prior selection of columns.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -7,15 +7,15 @@ use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess,
 
 use super::MAX_DEPTH;
 
-/// Calls `found` with column and text, without white space around it; `false` if the line is not an object that can be
-/// read to its end.
+/// Calls `found` with each column name and trimmed text. Returns `false` if the line is not a valid JSON object.
 pub(super) fn visit(line: &[u8], found: &mut dyn FnMut(&str, &[u8])) -> bool {
     let mut reader = serde_json::Deserializer::from_slice(line);
     let whole = Texts { column: "", depth: 0, found };
     whole.deserialize(&mut reader).and_then(|()| reader.end()).is_ok()
 }
 
-/// Whether a line is an object that has nothing but objects and arrays: one record would have a cell somewhere.
+/// Returns whether a line is an object whose values are all objects or arrays. A single record would have at least one
+/// scalar.
 pub(super) fn are_columns(line: &[u8]) -> bool {
     let (mut depth, mut in_text, mut columns) = (0_u32, false, 0_u32);
     // Whether a value of the outer object comes next.
@@ -40,7 +40,7 @@ pub(super) fn are_columns(line: &[u8]) -> bool {
     columns > 0
 }
 
-/// A value: the line itself, a cell, or an object that has some.
+/// A visitor for the line's object, a cell, or a nested object.
 struct Texts<'a> {
     column: &'a str,
     depth: usize,

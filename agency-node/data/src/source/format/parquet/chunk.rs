@@ -1,7 +1,7 @@
-//! One column of a row group as codes (see [`crate::source::batch`]).
+//! Reads one column chunk as dictionary codes (see [`crate::source::batch`]).
 //!
-//! Of a page that refers to a dictionary the places in it are read (`runs.rs`), and each value gets its code once. All other
-//! pages go to the library, as they do for rows.
+//! For a dictionary-encoded page the indices are decoded directly (`runs.rs`), and each dictionary value is assigned
+//! its code once. All other pages go through the Parquet library, as in row-wise reading.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -22,30 +22,31 @@ use crate::source::row::Row;
 pub(super) struct Chunk {
     pages: Box<dyn PageReader>,
     column: ColumnDescPtr,
-    /// Rows of the page in hand that are not decoded yet, and the page if it refers to the dictionary.
+    /// The undecoded rows of the current page. `index_page` holds that page if it is dictionary-encoded.
     left: usize,
     referring: Option<Referring>,
     decoder: Decoder,
-    /// The values of the file's dictionary, and the codes of those that a row has had; [`MISSING`] of the others.
+    /// The values of the file's dictionary. `dictionary_codes` has the code of each value used so far, and [`MISSING`]
+    /// for the others.
     listed: Values,
     listed_codes: Vec<u32>,
-    /// Of the rows in hand: which have a value, and the codes of these.
+    /// The definition levels of the current rows. `present` has the codes of the non-null ones.
     levels: Vec<i16>,
     present: Vec<u32>,
 }
 
-/// A reader of the library that is handed its pages one by one, and what it has read last.
+/// A library column reader that is fed one page at a time, and the values that it decoded last.
 struct Decoder {
     pages: Sender<Page>,
     reader: ColumnReader,
     values: Values,
 }
 
-/// Pages that were handed over.
+/// The queue of pages that feeds the library's reader.
 struct Handed(Receiver<Page>);
 
 impl Chunk {
-    /// Before the first page.
+    /// Creates a reader that is positioned before the first page.
     pub(super) fn new(column: ColumnDescPtr, pages: Box<dyn PageReader>) -> Self {
         Self {
             pages,
@@ -60,8 +61,7 @@ impl Chunk {
         }
     }
 
-    /// Gives a column of a batch the codes of the next `wanted` rows, or of as many as there are. `put` writes one of some
-    /// values into a cell.
+    /// Writes the codes of up to `wanted` rows to a batch column. `put` converts the value at an index to a cell.
     pub(super) fn read(
         &mut self,
         wanted: usize,
@@ -107,7 +107,8 @@ impl Chunk {
         Ok(())
     }
 
-    /// Goes on to the next page with rows; `false` if there is none or it is empty, where the library ends, too.
+    /// Advances to the next data page. Returns `false` if there is none or it is empty, which is where the library also
+    /// stops.
     fn next_page(&mut self) -> Result<bool> {
         while let Some(page) = self.pages.get_next_page()? {
             if page.is_dictionary_page() {
@@ -127,7 +128,8 @@ impl Chunk {
 
     /// Reads a dictionary, which is written like a plain page of a column without missing cells.
     fn list(&mut self, page: Page) -> Result<()> {
-        // With no page behind it this reads no row: the library checks the dictionary, as it does for rows.
+        // With no data page queued this reads no row, but makes the library validate the dictionary as in row-wise
+        // reading.
         self.decoder.hand(page.clone());
         self.decoder.read(1, &mut self.levels)?;
         let num_values = page.num_values();
@@ -148,7 +150,7 @@ impl Chunk {
 }
 
 impl Decoder {
-    /// For pages of a column as if it had values at this level of definition.
+    /// Creates a decoder that treats `level` as the column's maximum definition level.
     fn new(column: &ColumnDescriptor, level: i16) -> Self {
         let (of, path) = (column.self_type_ptr(), column.path().clone());
         let column = Arc::new(ColumnDescriptor::new(of, level, 0, path));
@@ -158,7 +160,7 @@ impl Decoder {
     }
 
     fn hand(&self, page: Page) {
-        // The reader, which receives it, lives as long.
+        // Sending cannot fail, because the receiving reader lives as long as `self`.
         _ = self.pages.send(page);
     }
 
@@ -190,7 +192,8 @@ impl PageReader for Handed {
     }
 }
 
-/// Only readers of lists look ahead, and no row is skipped.
+/// Returns the error for peeking at or skipping pages, which never happens: only list readers look ahead, and no row is
+/// skipped.
 fn in_order() -> ParquetError {
-    ParquetError::General("pages are read one after the other".into())
+    ParquetError::General("pages must be read sequentially".into())
 }

@@ -1,7 +1,7 @@
-//! Apache Parquet: a row group at a time, a few thousand rows of the chosen columns in memory.
+//! The Apache Parquet reader. It reads one row group at a time, and holds a few thousand rows of the selected columns
+//! in memory.
 //!
-//! Only flat columns are cells (a member of a group is `group.member`). Columns that nobody asked for
-//! are not read from the disk.
+//! Only flat columns are cells (a member of a group is `group.member`). Unselected columns are not read from disk.
 
 mod chunk;
 mod parts;
@@ -33,23 +33,23 @@ use crate::source::{ColumnType, ColumnTypes, Notes, Table, Zone};
 pub struct ParquetTable {
     reader: SerializedFileReader<File>,
     columns: Vec<Column>,
-    /// The open row group as it is read for rows, or else for batches.
+    /// The column readers of the open row group for row-wise reading. `batch_chunks` has those for batches.
     chunks: Vec<ColumnReader>,
     coded: Vec<Chunk>,
     dictionaries: Vec<Dictionary>,
-    /// The next row group, and rows of the open one that are not decoded yet.
+    /// The index of the next row group. `left` counts the undecoded rows of the open one.
     group: usize,
     left: usize,
-    /// Rows of the decoded batch, and the next of them.
+    /// The number of decoded rows. `at` is the index of the next one.
     batch: usize,
     at: usize,
     row: u64,
     zone: Zone,
-    /// What columns were when the dataset was registered.
+    /// The column types that were stored at registration.
     known: ColumnTypes,
 }
 
-/// A chosen column.
+/// A selected column.
 struct Column {
     leaf: usize,
     max_level: i16,
@@ -72,7 +72,7 @@ enum Conversion {
 const MAX_WHOLE: f64 = 9_223_372_036_854_775_808.0;
 
 impl Column {
-    /// Whether its values are moments by UTC, which a clock somewhere has yet to tell.
+    /// Returns whether the values are UTC timestamps, which must be converted to the dataset's time zone.
     fn is_instant(&self) -> bool {
         matches!(self.kind, Kind::Instant(_)) || matches!(self.values, Values::Int96(_))
     }
@@ -100,7 +100,7 @@ impl ParquetTable {
     /// Reads the schema.
     ///
     /// # Errors
-    /// [`DataError::Malformed`] if it is no Parquet file.
+    /// [`DataError::Malformed`] if the file is not Parquet.
     pub fn new(file: File) -> Result<Self, DataError> {
         let reader = guarded(|| SerializedFileReader::new(file))?;
         let (columns, chunks, coded, dictionaries) = Default::default();
@@ -122,12 +122,12 @@ impl ParquetTable {
         })
     }
 
-    /// Tells instants by this zone's clock.
+    /// Sets the time zone to which UTC timestamps are converted.
     pub fn in_zone(self, zone: Zone) -> Self {
         Self { zone, ..self }
     }
 
-    /// Reads columns as what they were when the dataset was registered.
+    /// Sets the column types that were stored at registration.
     pub fn registered_as(self, known: ColumnTypes) -> Self {
         Self { known, ..self }
     }
@@ -137,14 +137,15 @@ impl ParquetTable {
         schema.columns().iter().map(|column| column.path().string()).collect()
     }
 
-    /// Leaves out the columns that it lacks or has no cells of, as those of a list; which of them it has.
+    /// Removes the columns that this file lacks or cannot read as cells, such as lists. Returns for each original
+    /// column whether it was kept.
     fn keep_given(&self, columns: &mut Vec<String>) -> Vec<bool> {
         let leaves = self.leaves();
         let leaves = Names::of(leaves.iter().map(String::as_bytes));
         let schema = self.reader.metadata().file_metadata().schema_descr();
         let is_given = |column: &String| match leaves.find(column) {
             Ok(place) => Holds::of(&schema.column(place)) != Holds::Others,
-            // A name that stands there twice is an error where the column is chosen.
+            // An ambiguous name is reported when the column is selected.
             Err(error) => !matches!(error, DataError::MissingColumn { .. }),
         };
         let given: Vec<bool> = columns.iter().map(is_given).collect();
@@ -181,8 +182,8 @@ impl ParquetTable {
         Ok(Column { leaf, max_level, kind, levels: Vec::new(), values, next_value: 0, conversion })
     }
 
-    /// Goes on to the next row group with rows if the open one has none left, and returns what `open` makes of its columns
-    /// then.
+    /// If the open row group is exhausted, advances to the next non-empty one and returns the result of `open` for each
+    /// selected column.
     fn next_group<T>(
         &mut self,
         open: impl Fn(&dyn RowGroupReader, usize) -> Result<T, ParquetError>,
@@ -299,7 +300,7 @@ impl Table for ParquetTable {
     }
 }
 
-/// Whether a column has as many rows as its row group says.
+/// Checks that a column has as many rows as its row group declares.
 fn check_length(read: usize, wanted: usize) -> Result<(), DataError> {
     if read == wanted {
         return Ok(());
@@ -308,14 +309,14 @@ fn check_length(read: usize, wanted: usize) -> Result<(), DataError> {
     Err(DataError::Malformed(format!("not a readable Parquet file: {problem}")))
 }
 
-/// Opens one of several files.
+/// Opens one file of a Parquet folder.
 fn open_part(path: &Path) -> Result<ParquetTable, DataError> {
     let file =
         File::open(path).map_err(|source| DataError::Io { path: path.to_owned(), source })?;
     ParquetTable::new(file).map_err(|error| of_part(error, path))
 }
 
-/// An error about one of several files.
+/// Adds the path of a folder's file to an error.
 fn of_part(error: DataError, path: &Path) -> DataError {
     match error {
         error @ DataError::Io { .. } => error.of_file(path),
@@ -323,7 +324,7 @@ fn of_part(error: DataError, path: &Path) -> DataError {
     }
 }
 
-/// Why a compressed column cannot be read, if so.
+/// Returns the error message for an unsupported compression codec.
 fn unreadable(compression: Compression) -> Option<String> {
     let name = match compression {
         Compression::BROTLI(_) => "Brotli",
@@ -331,7 +332,7 @@ fn unreadable(compression: Compression) -> Option<String> {
         _ => return None,
     };
     Some(format!(
-        "compressed with {name}, which is not read here: write the file with Zstandard or Snappy"
+        "compressed with {name}, which is not supported: write the file with Zstandard or Snappy"
     ))
 }
 
@@ -341,7 +342,7 @@ fn guarded<T>(step: impl FnOnce() -> Result<T, ParquetError>) -> Result<T, DataE
     let text = match catch_unwind(AssertUnwindSafe(step)) {
         Ok(Ok(value)) => return Ok(value),
         Ok(Err(error)) => error.to_string(),
-        Err(_) => "its metadata contradicts itself".to_owned(),
+        Err(_) => "its metadata is inconsistent".to_owned(),
     };
     Err(DataError::Malformed(format!("not a readable Parquet file: {text}")))
 }

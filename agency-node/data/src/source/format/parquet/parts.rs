@@ -1,11 +1,11 @@
 //! A folder of Parquet files as one table, as Spark, Dask and DuckDB write it.
 //!
-//! Files and folders whose names begin with `_` or a point are the writers' own notes. A folder `year=2024` says what the
-//! column `year` is in all files below it. Which columns there are follows from names and schemas alone; rows come file by
-//! file, by name.
+//! Files and folders whose names begin with `_` or `.` are writer metadata. A partition folder such as `year=2024`
+//! gives the column `year` that value in all files below it. The set of columns depends only on names and schemas.
+//! Files are read in name order.
 //!
-//! A registration is strict about the files. A registered folder is read with its stored columns, and no single file makes it
-//! unreadable: a file may hold one row, and a refusal would reveal that row.
+//! Registration validates the files strictly. A registered folder is read with its stored columns, and no single file
+//! makes it unreadable: a file may hold one row, and a refusal would reveal that row.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -17,44 +17,44 @@ use crate::source::names::Names;
 use crate::source::row::{Defect, Row};
 use crate::source::{Batch, ColumnTypes, Notes, Reading, Structure, Table, Zone};
 
-/// How names of the files end.
+/// The file name extensions of Parquet files.
 const ENDINGS: [&str; 3] = ["parquet", "pq", "parq"];
 
-/// Most columns that folders are named for.
+/// Maximum number of partition columns.
 const MAX_DEPTH: usize = 16;
 
-/// What a partition is called that has no value.
+/// The partition name for a null value.
 const NO_VALUE: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// The defect of the row that stands for a damaged file, or for the rest of one.
-const DAMAGED: &str = "a Parquet file of the folder cannot be read, so its rows do not count";
+const DAMAGED: &str = "a Parquet file of the folder cannot be read, so its rows are skipped";
 
-/// One file, and the columns that its folders are named for.
+/// One file and its partition values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Part {
     path: PathBuf,
-    /// Name and value; an empty one is missing.
+    /// The column name and value of each partition folder. An empty value is missing.
     named: Vec<(String, String)>,
 }
 
-/// The table.
+/// A table that consists of the Parquet files in a folder.
 pub struct ParquetFolder {
     folder: PathBuf,
     parts: std::vec::IntoIter<Part>,
-    /// What the schemas of the files have in common; `None` for a registered dataset.
+    /// The merged schema of the files; `None` for a registered dataset.
     common: Option<Common>,
-    /// Columns of the files, and then those of folders.
+    /// The files' columns, followed by the partition columns.
     columns: Vec<String>,
-    /// Whether a column that is not in `columns` is missing in every row, as in JSON lines, and no error. That holds for
-    /// datasets that were registered without a list of columns, where one file could otherwise decide over a refusal.
+    /// Whether a column outside `columns` reads as missing, as in JSON lines, instead of being an error. This applies
+    /// to datasets that were registered without a column list, where one file could otherwise cause a refusal.
     accepts_any_column: bool,
     zone: Zone,
-    /// What columns were when the dataset was registered.
+    /// The column types that were stored at registration.
     known: ColumnTypes,
     selected: Vec<String>,
     /// The file that is being read.
     open: Option<(ParquetTable, Part)>,
-    /// For each selected column, whether that file has cells of it.
+    /// For each selected column, whether the open file provides it.
     given: Vec<bool>,
     rows: u64,
     instants: Vec<String>,
@@ -62,18 +62,18 @@ pub struct ParquetFolder {
     inner_batch: Batch,
 }
 
-/// What a folder holds.
+/// The contents of a folder.
 #[derive(Default)]
 struct Found {
     parts: Vec<Part>,
-    /// Folders that are named for no column.
+    /// Sub-folders that are not partitions.
     others: Vec<PathBuf>,
 }
 
 /// The files of a table that is a folder of Parquet files, by name; none for any other path.
 pub fn parquet_parts(folder: &Path) -> Vec<PathBuf> {
     let mut found = Found::default();
-    // What cannot be read is an error where the table is opened.
+    // Listing errors are reported when the table is opened.
     _ = find(folder, &[], &mut found);
     found.parts.into_iter().map(|part| part.path).collect()
 }
@@ -85,7 +85,7 @@ fn find(folder: &Path, named: &[(String, String)], found: &mut Found) -> Result<
     entries.sort_by_key(std::fs::DirEntry::file_name);
     for entry in entries {
         let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
-        // Links may lead back here, and the version of a dataset does not follow them either.
+        // Symbolic links may form cycles, and the dataset's version does not follow them either.
         let kind = entry.file_type().map_err(of_folder)?;
         if name.starts_with(['_', '.']) || kind.is_symlink() {
             continue;
@@ -110,7 +110,7 @@ fn is_parquet(path: &Path) -> bool {
     ENDINGS.iter().any(|known| known.eq_ignore_ascii_case(ending))
 }
 
-/// A name without the escapes of folders: `%3A` is a colon.
+/// Decodes the percent escapes of a folder name: `%3A` is a colon.
 fn unescaped(name: &str) -> String {
     let (mut bytes, mut rest) = (Vec::new(), name.as_bytes());
     while let [first, behind @ ..] = rest {
@@ -127,8 +127,8 @@ impl ParquetFolder {
     /// Lists the files. Unless the dataset is registered, also checks that they form one table.
     ///
     /// # Errors
-    /// [`DataError::Empty`] without a Parquet file, and [`DataError::Malformed`] if the check finds a file that is none, or no
-    /// column in common.
+    /// [`DataError::Empty`] without a Parquet file, and [`DataError::Malformed`] if the check finds an invalid file, or
+    /// no column in common.
     pub fn new(folder: &Path, reading: &Reading) -> Result<Self, DataError> {
         let mut found = Found::default();
         find(folder, &[], &mut found)?;
@@ -161,7 +161,7 @@ impl ParquetFolder {
         })
     }
 
-    /// Opens a file with those selected columns that it has, and says which these are.
+    /// Opens a file with the selected columns that it has, and returns which those are.
     fn open_file(&self, part: &Part) -> Result<(ParquetTable, Vec<bool>), DataError> {
         let table = open_part(&part.path)?.in_zone(self.zone.clone());
         let (mut table, mut own) = (table.registered_as(self.known.clone()), self.selected.clone());
@@ -192,7 +192,7 @@ impl ParquetFolder {
             self.instants = distinct(self.instants.drain(..).chain(table.notes().instants));
             (self.open, self.given) = (Some((table, part)), given);
         };
-        // An error of the system does not depend on what a file holds.
+        // An I/O error does not depend on a file's content, so it is always reported.
         if self.common.is_some() || matches!(error, DataError::Io { .. }) {
             return Err(error);
         }
@@ -212,8 +212,8 @@ impl Found {
     fn check(&self, folder: &Path, first: &Part) -> Result<Common, DataError> {
         if let Some(other) = self.others.iter().find(|other| !parquet_parts(other).is_empty()) {
             return Err(DataError::Malformed(format!(
-                "{} has Parquet files of its own: folders within a table are named for a column, as year=2024. Rename it, \
-                 or move it away",
+                "{} also contains Parquet files: a table's subfolders must be named after a column, as in year=2024. \
+                 Rename or move it",
                 other.display()
             )));
         }
@@ -221,7 +221,7 @@ impl Found {
             let [other, first] = [&other.path, &first.path]
                 .map(|path| path.strip_prefix(folder).unwrap_or(path).display().to_string());
             return Err(DataError::Malformed(format!(
-                "the files of the folder are not one table: {other} is in folders named for other columns than {first}"
+                "the files of the folder are not one table: {other} is partitioned by different columns than {first}"
             )));
         }
         let files: Vec<&Path> = self.parts.iter().map(|part| part.path.as_path()).collect();
@@ -241,7 +241,7 @@ impl Table for ParquetFolder {
             (Err(error), _) => Err(error),
         };
         self.selected = columns.iter().map(find).collect::<Result<_, _>>()?;
-        // The check fails now if the files cannot give a column.
+        // Fail now if the files cannot provide a selected column.
         let Some(common) = &self.common else { return Ok(()) };
         self.selected.iter().try_for_each(|column| common.check(column))?;
         self.parts.as_slice().first().map_or(Ok(()), |first| self.open_file(first).map(drop))
@@ -314,12 +314,12 @@ impl Table for ParquetFolder {
 }
 
 impl Part {
-    /// The columns that its folders are named for.
+    /// Returns the names of the partition columns.
     fn names(&self) -> impl Iterator<Item = String> {
         self.named.iter().map(|(name, _)| name.clone())
     }
 
-    /// Writes what its folders say of a column into a cell. `2024` is a number, as it would be in the files, and `007` a text.
+    /// Writes a partition value to a cell. `2024` is a number, as it would be in the files, and `007` is a text.
     fn put(&self, name: &str, at: usize, row: &mut Row) {
         let named = |is_it: &dyn Fn(&str) -> bool| self.named.iter().find(|(own, _)| is_it(own));
         let alike = || named(&|own| own.eq_ignore_ascii_case(name));
@@ -386,7 +386,7 @@ mod tests {
         let expected = ["2024 0 c", "2024 1 c", "2025 0 a/b", "2025 1 a/b", "2025 2 a/b", " 9 c"];
         assert_eq!(rows, (1..).zip(expected.map(str::to_owned)).collect::<Vec<_>>());
         let error = table.select(&["yaer".into()]).unwrap_err().to_string();
-        assert!(error.contains("is \"year\" meant?"), "{error}");
+        assert!(error.contains("did you mean \"year\"?"), "{error}");
     }
 
     #[test]
@@ -396,7 +396,8 @@ mod tests {
         let text = "required binary a (UTF8); optional binary b (UTF8);";
         for (columns, asked, words) in [
             ("optional binary b (UTF8); required double a;", "a", None),
-            // As pandas writes a file of which a row was taken out, and a column with a code among its numbers.
+            // pandas adds an index column when a row is dropped, and writes a numeric column as text if it contains a
+            // code.
             (
                 "required int64 a; optional binary b (UTF8); optional int64 __index_level_0__;",
                 "b",
@@ -410,7 +411,7 @@ mod tests {
                 "c",
                 Some("1.parquet lacks the column \"c\" of 2"),
             ),
-            ("required int64 a; repeated int32 b;", "b", Some("a list, and a cell has one value")),
+            ("required int64 a; repeated int32 b;", "b", Some("a list, but a cell must hold one value")),
             ("required int64 a;", "ab", Some("no column \"ab\"")),
         ] {
             empty(&path(dir.path(), "1.parquet"), first);
@@ -435,12 +436,12 @@ mod tests {
         assert!(error.contains("2.parquet lacks the column \"a\" of 1.parquet"), "{error}");
         empty(&path(dir.path(), "2.parquet"), first);
         empty(&path(dir.path(), "old/1.parquet"), first);
-        assert!(refusal().contains("old has Parquet files of its own"), "{}", refusal());
+        assert!(refusal().contains("old also contains Parquet files"), "{}", refusal());
         std::fs::remove_dir_all(dir.path().join("old")).unwrap();
         std::fs::write(dir.path().join("2.parquet"), "x").unwrap();
         assert!(refusal().contains("2.parquet"), "{}", refusal());
         std::fs::remove_file(dir.path().join("2.parquet")).unwrap();
         empty(&path(dir.path(), "year=2024/1.parquet"), first);
-        assert!(refusal().contains("in folders named for other columns"), "{}", refusal());
+        assert!(refusal().contains("partitioned by different columns"), "{}", refusal());
     }
 }

@@ -1,27 +1,27 @@
-//! Pages that refer to a dictionary, as places in it: the library gives out values alone.
+//! Decodes the indices of dictionary-encoded pages, which the Parquet library does not expose.
 //!
-//! Levels and places are runs, each of one repeated number or of packed ones (Parquet's "Encodings", RLE = 3). Knows no
-//! values. Whatever is unusual about a page's header is left to the library.
+//! Definition levels and indices use the RLE/bit-packing hybrid (Parquet's "Encodings", RLE = 3). This module never
+//! sees the values. Pages with an unusual header are left to the library.
 
 use ::parquet::basic::Encoding;
 use ::parquet::column::page::Page;
 
-/// What is left of a page.
+/// The unread part of a dictionary-encoded page.
 pub(super) struct Referring {
-    /// The level of definition at which a row has a value; at 0 all have one, and there are no levels.
+    /// The definition level of a non-null row. If it is 0, no row is null and the page has no levels.
     level: i16,
     levels: Runs,
     places: Runs,
-    /// Rows with a value, at most.
+    /// The maximum number of non-null rows.
     most: usize,
 }
 
-/// Numbers of `width` bits, 32 at most.
+/// A decoder for runs of integers of `width` bits, at most 32.
 struct Runs {
-    /// With a word of zeros behind them, so that a word can be read from any of them on.
+    /// The encoded bytes, padded with a word of zeros so that a whole word can be read at any offset.
     bytes: Vec<u8>,
     width: usize,
-    /// The run in hand, how many numbers it still has, and the byte at which the next one begins.
+    /// The current run. `left` counts its remaining values, and `next` is the byte offset of the next run.
     run: Run,
     left: usize,
     next: usize,
@@ -29,14 +29,14 @@ struct Runs {
 
 enum Run {
     Repeated(u32),
-    /// From this bit on.
+    /// A bit-packed run, with the bit offset of its next value.
     Packed(usize),
 }
 
 const WORD: usize = size_of::<u64>();
 
 impl Referring {
-    /// Of a column that is no list; `None` for any other page.
+    /// Opens a dictionary-encoded data page of a flat column. Returns `None` for any other page.
     pub(super) fn of(page: &Page, level: i16) -> Option<Self> {
         let ((levels, values), nulls) = match page {
             Page::DataPage { buf, .. } if level == 0 => (buf.split_at_checked(0)?, 0),
@@ -64,8 +64,8 @@ impl Referring {
         })
     }
 
-    /// Writes the levels of the next rows, and what `code` makes of the places of those that have a value. `None` if the
-    /// page is damaged, or `code` says so.
+    /// Decodes the next rows' levels, and maps the index of each non-null row through `code`. Returns `None` if the
+    /// page is corrupt or `code` returns `None`.
     pub(super) fn read(
         &mut self,
         rows: usize,
@@ -76,7 +76,7 @@ impl Referring {
         if self.level > 0 {
             levels.resize(rows, 0);
             self.levels.read(levels, |level| Some(level as i16))?;
-            // The rows of a batch are few, and narrow numbers are added many at a time.
+            // A batch is small enough for a 16-bit sum, which vectorises well.
             present =
                 levels.iter().map(|level| u16::from(*level == self.level)).sum::<u16>().into();
         }
@@ -90,7 +90,7 @@ impl Runs {
         Self { bytes: [bytes, &[0; WORD]].concat(), width, run: Run::Repeated(0), left: 0, next: 0 }
     }
 
-    /// Fills `out` with what `of` makes of the next numbers.
+    /// Fills `out` with the next values, mapped through `convert`.
     #[inline(never)]
     fn read<T: Copy>(
         &mut self,
@@ -106,7 +106,7 @@ impl Runs {
             self.left -= own.len();
             match &mut self.run {
                 Run::Repeated(number) => own.fill(of(*number)?),
-                // As many at a time as a word has, wherever in its first byte they begin.
+                // Unpack as many values at a time as fit in a word at any bit offset within the first byte.
                 Run::Packed(bit) => {
                     for some in own.chunks_mut((u64::BITS as usize - 7) / width) {
                         let mut bits = word(&self.bytes, *bit / 8)? >> (*bit % 8);
@@ -122,14 +122,14 @@ impl Runs {
         Some(())
     }
 
-    /// Reads a header: seven bits to a byte, the lowest of which says that numbers are packed.
+    /// Reads a run header: a varint whose lowest bit is set for a bit-packed run.
     fn next_run(&mut self) -> Option<()> {
         let rest = self.bytes.get(self.next..self.bytes.len() - WORD)?;
         let length = 1 + rest.iter().take(5).position(|byte| *byte < 0x80)?;
         let (header, rest) = rest.split_at_checked(length)?;
         let header = header.iter().rev().fold(0, |all, byte| all << 7 | u64::from(byte & 0x7f));
         let (is_packed, start) = (header & 1 == 1, self.next + length);
-        // Zeros fill some writers' pages up.
+        // Some writers pad pages with zeros.
         let count = u32::try_from(if is_packed { header / 2 * 8 } else { header / 2 });
         let count = count.ok().filter(|_| header > 0)? as usize;
         let size =
@@ -158,7 +158,7 @@ mod tests {
 
     fn numbers(bytes: &[u8], width: usize, count: usize) -> Option<Vec<u32>> {
         let (mut runs, mut out) = (Runs::new(bytes, width), vec![9; count]);
-        // In pieces that end within runs and bytes.
+        // Read in chunks that end in the middle of runs and bytes.
         out.chunks_mut(5).try_for_each(|some| runs.read(some, Some))?;
         Some(out)
     }
@@ -171,7 +171,7 @@ mod tests {
                 (0..24_u32).map(|at| at.wrapping_mul(0x9e37_79b9) & most).collect();
             let bit = |at: usize| (packed[at / width] >> (at % width)) as u8 & 1;
             let byte = |at: usize| (0..8).map(|own| bit(8 * at + own) << own).sum::<u8>();
-            // Three times eight packed ones, and 200 times the largest.
+            // Three groups of eight bit-packed values, then the maximum value repeated 200 times.
             let mut bytes = vec![7];
             bytes.extend((0..3 * width).map(byte).chain([0x90, 3]));
             bytes.extend(&most.to_le_bytes()[..width.div_ceil(8)]);

@@ -1,8 +1,9 @@
-//! Which columns the files of a folder have in common.
+//! Merges the schemas of the files in a Parquet folder.
 //!
-//! One row can give its file a column more (pandas keeps the numbers of rows once one is taken out), another type of one, or
-//! no such column at all. So files need not be alike: a table has the columns that all of them have, or those of most rows,
-//! and each file is read as what it is. This majority is counted at registration, and the columns are stored.
+//! One row can add a column to its file (pandas stores the index once a row is removed), change a column's type, or
+//! remove a column. Schemas may therefore differ: the table has the columns that all files have or that cover most
+//! rows, and each file is read with its own types. The majority is determined at registration, and the columns are
+//! stored.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -15,47 +16,48 @@ use crate::error::DataError;
 use crate::source::names::Names;
 use crate::source::{ColumnType, Table as _};
 
-/// The columns of a table of several files.
+/// The merged schema of several files.
 #[derive(Debug, Default)]
 pub(super) struct Common {
-    /// Those that every file has or most rows are in a file with, in the order in which they come.
+    /// The columns that every file has or that cover most rows, in order of appearance.
     pub(super) columns: Vec<String>,
-    /// What those are that are so in every file.
+    /// The types of the columns whose type is compatible across all files.
     pub(super) types: BTreeMap<String, ColumnType>,
     /// Columns that are not in `columns` or are unusable, but would be with one row more or another row in place of one.
     pub(super) tied: Vec<String>,
-    /// Others, with a file that lacks them and one that has them.
+    /// The excluded columns, each with a file that lacks it and one that has it.
     partial: BTreeMap<String, [PathBuf; 2]>,
-    /// Columns that some file has no cells of, and that file; none of which most rows have cells.
+    /// The columns that have an unsupported type in some file and are not readable in most rows, each with that file.
     unusable: BTreeMap<String, PathBuf>,
 }
 
-/// What was seen of a column.
+/// Statistics of one column across the files.
 #[derive(Debug, Default)]
 struct Seen {
-    /// Rows of the files that have it, and of those where it has cells.
+    /// The rows in files that have the column. `with_cells` counts those in which its type is supported.
     rows: u64,
     with_cells: u64,
-    /// What it is in all files that say so.
+    /// The column's common type in all files that declare one.
     kind: Option<Option<ColumnType>>,
-    /// The first file that has it, one that lacks it, and one where it has no cells.
+    /// The first file that has the column. The next fields are the first that lacks it, and the first with an
+    /// unsupported type.
     has: PathBuf,
     lacks: Option<PathBuf>,
     without_cells: Option<PathBuf>,
 }
 
 impl Common {
-    /// Reads the schemas of files.
+    /// Reads and merges the schemas of the files.
     ///
     /// # Errors
-    /// [`DataError::Malformed`] if one is no Parquet file, or they have no column in common.
+    /// [`DataError::Malformed`] if a file is not Parquet, or an error if the files have no column in common.
     pub(super) fn of(folder: &Path, files: &[&Path]) -> Result<Self, DataError> {
         let (mut names, mut all) = (Vec::new(), HashMap::<String, Seen>::new());
         let mut total = 0_u64;
         for file in files {
             let table = open_part(file)?;
             let about = table.reader.metadata().file_metadata();
-            // What a damaged file says is no reason to stop.
+            // An invalid row count in a damaged file counts as 0.
             let (rows, mut own) = (u64::try_from(about.num_rows()).unwrap_or(0), HashSet::new());
             for column in about.schema_descr().columns() {
                 let name = column.path().string();
@@ -102,7 +104,7 @@ impl Common {
         Ok(common)
     }
 
-    /// That some file lacks a column which others have; `None` if none has it.
+    /// Returns the error for a column that only some files have, or `None` for any other column.
     pub(super) fn lacks(&self, column: &str, folder: &Path) -> Option<DataError> {
         let names: Vec<&String> = self.partial.keys().collect();
         let at = Names::of(names.iter().map(|name| name.as_bytes())).find(column).ok()?;
@@ -113,10 +115,10 @@ impl Common {
         Some(DataError::PartLacksColumn { column: (*name).clone(), lacks, has })
     }
 
-    /// Opens the file for whose sake a column cannot be read, if there is one.
+    /// Checks that a column is usable.
     ///
     /// # Errors
-    /// As that file gives them.
+    /// The error from the file that makes the column unusable.
     pub(super) fn check(&self, column: &str) -> Result<(), DataError> {
         let Some(file) = self.unusable.get(column) else { return Ok(()) };
         let select = |mut table: ParquetTable| table.select(&[column.to_owned()]);
@@ -125,11 +127,11 @@ impl Common {
 }
 
 impl Seen {
-    /// Of a file with so many rows that has it.
+    /// Records a file of `rows` rows that has the column.
     fn add(&mut self, found: Holds, rows: u64, file: &Path) {
         self.rows = self.rows.saturating_add(rows);
         match found {
-            // Goes with any.
+            // An all-null column is compatible with any type.
             Holds::Nothing => self.with_cells = self.with_cells.saturating_add(rows),
             Holds::Cells(kind) => {
                 self.with_cells = self.with_cells.saturating_add(rows);

@@ -13,34 +13,34 @@ use crate::source::row::{Number, Row};
 use crate::source::{ColumnType, Zone};
 use tributary_value::calendar::{DAY, Moment};
 
-/// What a column's values mean.
+/// The logical interpretation of a column's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// As the physical type says.
+    /// The physical type, with no further interpretation.
     Plain,
-    /// A whole number without a sign.
+    /// An unsigned integer.
     Unsigned,
     /// A whole number times a negative power of ten.
     Decimal(u32),
     /// Days since 1970-01-01.
     Date,
-    /// So many of these in a second since midnight.
+    /// A time since midnight, with this many ticks per second.
     Time(i64),
-    /// So many of these in a second since 1970-01-01T00:00:00, by the clock on the wall.
+    /// A local timestamp since 1970-01-01T00:00:00, with this many ticks per second.
     Timestamp(i64),
-    /// As before, but by UTC.
+    /// A UTC timestamp, with this many ticks per second.
     Instant(i64),
-    /// Sixteen bytes.
+    /// A 16-byte UUID.
     Uuid,
     /// A floating-point number of 16 bits.
     Half,
 }
 
 impl Kind {
-    /// What a column means, or how its type is called if it is not a cell.
+    /// Returns a column's interpretation, or a description of its type if that is unsupported.
     pub(super) fn of(column: &ColumnDescriptor) -> Result<Self, String> {
         if column.max_rep_level() > 0 {
-            return Err("a list, and a cell has one value".into());
+            return Err("a list, but a cell must hold one value".into());
         }
         let physical = column.physical_type();
         let scale = || u32::try_from(column.type_scale()).unwrap_or(0);
@@ -56,7 +56,7 @@ impl Kind {
             (Some(LogicalType::Timestamp(time)), _) => Self::Timestamp(per_second(time.unit)),
             (None, ConvertedType::TIME_MILLIS) => Self::Time(1000),
             (None, ConvertedType::TIME_MICROS) => Self::Time(1_000_000),
-            // The older way to say it means instants alone.
+            // The legacy converted types always denote UTC.
             (None, ConvertedType::TIMESTAMP_MILLIS) => Self::Instant(1000),
             (None, ConvertedType::TIMESTAMP_MICROS) => Self::Instant(1_000_000),
             (Some(LogicalType::Integer(int)), _) if !int.is_signed => Self::Unsigned,
@@ -83,14 +83,14 @@ impl Kind {
     }
 }
 
-/// What a column holds, as far as another type could change how its cells are read.
+/// A coarse classification of a column, which captures the type changes that alter how cells are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holds {
-    /// Its type says that all cells are missing, as some write one in which they are.
+    /// The null type, which some writers use for a column without values.
     Nothing,
-    /// Cells; of a type that says something about them.
+    /// A supported type, with the corresponding column type if there is one.
     Cells(Option<ColumnType>),
-    /// Lists or bytes, which are no cells.
+    /// Lists or raw bytes, which cannot be cells.
     Others,
 }
 
@@ -122,7 +122,7 @@ fn per_second(unit: TimeUnit) -> i64 {
     }
 }
 
-/// Decoded values of a batch, those that are there.
+/// The decoded non-null values of a batch.
 pub(super) enum Values {
     Bool(Vec<bool>),
     Int32(Vec<i32>),
@@ -148,7 +148,7 @@ impl Values {
         }
     }
 
-    /// Reads `wanted` records and their levels; says how many there were.
+    /// Reads up to `wanted` records and their definition levels. Returns the number read.
     pub(super) fn read(
         &mut self,
         from: &mut ColumnReader,
@@ -175,7 +175,7 @@ impl Values {
         Ok(records)
     }
 
-    /// How many there are.
+    /// Returns the number of values.
     pub(super) fn len(&self) -> usize {
         match self {
             Self::Bool(values) => values.len(),
@@ -189,7 +189,7 @@ impl Values {
         }
     }
 
-    /// Calls `found` with the code of each value at these places. `put` writes one of them into a cell.
+    /// Calls `found` with the dictionary code of each value in this range. `put` converts a value to a cell.
     #[inline(never)]
     pub(super) fn codes(
         &self,
@@ -267,14 +267,14 @@ impl Values {
     }
 }
 
-/// A number; pandas writes NaN where there is none.
+/// Sets a number. NaN is missing, because pandas writes missing values that way.
 fn put_real(value: f64, cell: usize, row: &mut Row) {
     if !value.is_nan() {
         row.set_real(cell, value);
     }
 }
 
-/// A number of 32 bits as it would be written: 0.1 and not 0.10000000149.
+/// Widens an f32 through its shortest decimal form, so that 0.1 does not become 0.10000000149.
 fn shortest(value: f32) -> f64 {
     value.to_string().parse().unwrap_or(f64::from(value))
 }
@@ -313,11 +313,10 @@ fn put_moment(moment: Moment, cell: usize, row: &mut Row) {
     row.set_text(cell, moment.to_string().as_bytes());
 }
 
-/// Significant digits of a decimal that floating point gives back as they are.
+/// Number of significant decimal digits that an f64 preserves.
 const EXACT_DIGITS: usize = 15;
 
-/// A decimal as the number that it is. One with more digits than floating point holds stays a text, too, for whoever
-/// compares it.
+/// Sets a decimal. One with more digits than an f64 preserves also keeps its exact text for comparisons.
 fn put_decimal(value: i128, scale: u32, cell: usize, row: &mut Row) {
     if scale == 0 {
         return match i64::try_from(value) {
@@ -394,7 +393,7 @@ mod tests {
         ] {
             assert_eq!(text(|row| put_decimal(value, scale, 0, row)), expected);
         }
-        // However other columns are written, and whatever somebody found in them.
+        // The result is independent of the formats declared or inferred for other columns.
         let comma = ColumnFormat { decimal: Some(','), ..ColumnFormat::default() };
         for (value, expected) in
             [(52_412, 52.412), (1_234_567_890_123_456_500, 1_234_567_890_123_456.5)]

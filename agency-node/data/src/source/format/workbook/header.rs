@@ -76,8 +76,8 @@ pub(super) fn check_last_row(
 
 fn unclear(candidate: &SheetRow) -> DataError {
     DataError::Unsupported(format!(
-        "row {} of the sheet does not look like a header with a name for each column. Say how many rows stand above the \
-         header with --lines-above or the setting `lines_above` (0 if it is the first row)",
+        "row {} of the sheet does not look like a header with a name for each column. Specify the number of rows \
+         above the header with --lines-above or the setting `lines_above` (0 if it is the first row)",
         u64::from(candidate.index) + 1
     ))
 }

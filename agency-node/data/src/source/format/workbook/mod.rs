@@ -20,7 +20,7 @@ use crate::source::names::Names;
 use crate::source::row::{Defect, Row};
 use crate::source::{CsvForm, Notes, Reading, Table};
 
-/// What is wrong with a formula that a library wrote and no spreadsheet program has calculated.
+/// The message for a formula that a library wrote and no spreadsheet program has calculated.
 const UNCALCULATED: &str =
     "a formula has no stored result: open the workbook in Excel or LibreOffice and save it";
 
@@ -111,7 +111,7 @@ impl Table for WorkbookTable {
                 }
                 return Ok(false);
             };
-            // A remark beside the table is no record.
+            // A note beside the table is not a record.
             if !self.columns.iter().any(|(_, column)| source.get(*column).is_some()) {
                 continue;
             }

@@ -16,10 +16,10 @@ use crate::source::part::choice_needed;
 /// Approximate size of a batch of rows in memory.
 const BATCH_BYTES: usize = 1 << 18;
 
-/// Most bytes of one row. Shared strings let a small file repeat a long text in each of 16,384 columns.
+/// Maximum size of a row in bytes. Shared strings let a small file repeat a long text in each of 16,384 columns.
 const MAX_ROW_BYTES: usize = 64 << 20;
 
-/// Names of sheets that describe a table and are none, in lower case and without blanks.
+/// Names of documentation sheets, in lower case and without spaces.
 const DOCUMENTATION: [&str; 10] = [
     "readme",
     "notes",

@@ -58,7 +58,7 @@ impl Scene {
         scene
     }
 
-    /// As the daemon does when somebody has decided.
+    /// Passes the consent state to the engine, as the daemon does after a decision.
     pub(super) fn tell(&mut self) {
         self.federation.engines[0].set_consent(self.consent.clone());
     }
@@ -133,7 +133,7 @@ fn a_job_reads_a_hidden_column_only_if_a_steward_has_approved_it() {
         federation.engines[0].set_cards(card(columns));
         federation.answer(0)
     };
-    // However it is written: a table would find it.
+    // Every spelling that would match the table's column is covered.
     let hides = "X = { hidden = true }";
     assert_eq!(code(&answer(hides)), RefusalCode::SchemaMismatch);
     assert_eq!(code(&answer("y = { hidden = true }")), RefusalCode::SchemaMismatch);
@@ -168,7 +168,7 @@ fn a_job_that_a_steward_has_approved_stops_when_the_card_hides_what_it_reads() {
     assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
 }
 
-/// Others know the job already, so it waits for somebody who has looked at it.
+/// Other parties already know the job, so it waits for a steward's review.
 #[test]
 fn a_job_stops_when_the_card_hides_what_it_reads() {
     let mut scene = Scene::with(|policy| policy.approval = Rules::not_required());
@@ -193,7 +193,7 @@ fn a_job_that_nobody_approved_waits_and_is_taken_up_in_the_same_session() {
     assert_eq!(*job, scene.job());
     assert_eq!(manifest, scene.federation.job.text());
     assert_eq!(scene.federation.engines[0].book().status("d").unwrap(), before, "costs nothing");
-    // Time passes and nobody has decided: nothing is said.
+    // The node sends nothing while no steward has decided.
     assert_eq!(scene.federation.reconsider(0), []);
     scene.approve("2026-01-31T00:00:00Z");
     let sent = scene.federation.reconsider(0);
@@ -317,7 +317,7 @@ fn a_policy_that_is_saved_anew_counts_for_the_job_in_progress() {
     assert!(scene.federation.notes.last().unwrap().contains("policy of this node refuses"));
     assert_eq!(save(&mut scene, 1), []);
     assert_eq!(only_answer(&save(&mut scene, 1000)), JobAnswer::Accepted);
-    // Keys that are pinned from now on and are not yet: the job waits for them.
+    // The policy now requires pinned keys, so the job waits until they are pinned.
     let mut trust = |roster| {
         let policy = Policy { roster, ..scene.policy() };
         scene.federation.engines[0].set_policy(policy);
@@ -353,7 +353,7 @@ fn attempt_up_to_the_charge(
             hold(scene);
         }
         let answers = match node.0 {
-            // Not only protocol messages come back from it here.
+            // This agency also returns frames other than protocol messages.
             0 => {
                 let frame = tributary_wire::session::Secagg {
                     job: scene.federation.job.hash().0,
@@ -438,7 +438,7 @@ fn a_revocation_stops_the_job_before_its_next_charge_and_ends_it_here() {
     assert!(matches!(scene.federation.persisted[0].last(), Some(Record::Ended { .. })));
     let tail = scene.kinds();
     assert_eq!(tail[tail.len() - 2..], ["job-paused", "job-ended"]);
-    // Approved again it does not come back: its keys are gone.
+    // A new approval does not revive the job, because its keys are erased.
     scene.approve("2026-01-31T00:00:00Z");
     assert_eq!(code(&scene.answer()), RefusalCode::Unsupported);
 }
@@ -499,7 +499,7 @@ fn a_dataset_that_changes_voids_the_approval_at_the_offer_and_between_rounds() {
     assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
     *scene.federation.versions[0].lock().unwrap() = Ok("v2".into());
     assert_eq!(code(&only_answer(&scene.federation.reconsider(0))), RefusalCode::NotApproved);
-    assert!(said(&scene).contains("it was version v1, it is version v2"), "{}", said(&scene));
+    assert!(said(&scene).contains("it was version v1, and is now version v2"), "{}", said(&scene));
     // With an approval of the new version it is read again, and the job goes on without a restart.
     scene.approve_version("v2", "2026-01-31T00:00:00Z");
     assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
@@ -508,7 +508,7 @@ fn a_dataset_that_changes_voids_the_approval_at_the_offer_and_between_rounds() {
     assert!(scene.federation.audits.iter().any(read));
 }
 
-/// Nobody can decide anything, and the others hear that the trouble is technical.
+/// No decision is needed, and the other parties are told that the problem is technical.
 #[test]
 fn an_approved_job_waits_for_its_data_at_the_offer_and_in_progress() {
     let mut scene = Scene::new();
@@ -533,7 +533,7 @@ fn an_approved_job_waits_for_its_data_at_the_offer_and_in_progress() {
         text(&only_answer(&scene.federation.reconsider(0))),
         "the dataset cannot be read now"
     );
-    // Another file comes back: now somebody has to decide.
+    // A different file appears, so a steward must decide again.
     set(&scene, Ok("v2"));
     assert_eq!(text(&only_answer(&scene.federation.reconsider(0))), "");
     set(&scene, Ok("v1"));
@@ -627,7 +627,7 @@ fn first_use_pins_durably_before_the_job_is_accepted_and_refuses_another_key_lat
     let other = Identity::generate().unwrap().verifying_key();
     next.federation.change(|m| m.roster[2].signing_key = other.to_string());
     assert_eq!(code(&next.answer()), RefusalCode::PolicyRoster);
-    // Who trusts the aggregator alone still believes a pin more.
+    // A pinned key takes precedence even if the policy trusts the aggregator's roster.
     let mut trusting = Scene::with(|policy| policy.roster = RosterTrust::Aggregator);
     trusting.consent.peers = scene.consent.peers.clone();
     trusting.tell();
@@ -681,7 +681,7 @@ fn the_end_of_a_job_that_waits_closes_the_request() {
     assert!(outcome.contains("in time"), "{outcome}");
     scene.approve("2026-01-31T00:00:00Z");
     assert_eq!(scene.federation.reconsider(0), [], "nobody asks any more");
-    // It was not durable when the machine died, and the end comes again.
+    // The job's end was not persisted before the crash, and the aggregator sends it again.
     scene.federation.restart(0);
     scene.federation.give(0, end);
     assert!(matches!(scene.federation.persisted[0].last(), Some(Record::RequestClosed { .. })));
@@ -714,7 +714,7 @@ fn no_steward_is_asked_without_a_policy_and_a_refusal_closes_the_request() {
 #[test]
 fn offers_without_end_fill_no_record() {
     let mut scene = Scene::new();
-    // More than an hour has room for, even at one entry each.
+    // More offers than the hourly limit allows, even at one audit event each.
     for i in 0..110 {
         scene.federation.change(|m| m.nonce = format!("{i:04x}"));
         assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);

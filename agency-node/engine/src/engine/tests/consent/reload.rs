@@ -43,14 +43,15 @@ fn it_is_tried_again_with_growing_pauses_and_the_job_goes_on() {
     let Some((0, Event::JobPaused { why, .. })) = scene.federation.audits.last() else {
         panic!("`status` does not say it")
     };
-    assert!(why.contains("no such device. The node tries again by itself"), "{why}");
+    assert!(why.contains("no such device. The node retries automatically"), "{why}");
 
     let mut look = |time: &str| {
         scene.federation.time = at(&format!("2026-01-01T{time}Z"));
         let sent = scene.federation.reconsider(0);
         (sent, tries.load(Ordering::Relaxed))
     };
-    // A pause begins with the first look after the failure: reading may have taken longer than it.
+    // The backoff starts at the first check after the failure, because the read may have taken longer than the
+    // backoff.
     for (time, expected) in [
         ("00:10:00", 2),
         ("00:10:59", 2),
@@ -68,7 +69,7 @@ fn it_is_tried_again_with_growing_pauses_and_the_job_goes_on() {
     assert_eq!((only_answer(&sent), tries), (JobAnswer::Accepted, 5));
 }
 
-/// It was approved as it stood before.
+/// The approval covers only the earlier version.
 #[test]
 fn one_that_is_replaced_while_an_offer_is_read_waits_for_a_steward_again() {
     let mut scene = Scene::new();

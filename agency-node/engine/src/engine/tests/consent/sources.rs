@@ -1,4 +1,4 @@
-//! What an agency says it takes part with, each time that it says yes.
+//! Tests of the source statement that accompanies each acceptance.
 
 use tributary_job::catalogue::card_digest;
 use tributary_job::source::{ApprovalKind, SourceStatement};
@@ -15,7 +15,7 @@ fn key(federation: &Federation, i: usize) -> &VerifyingKey {
     &federation.job.roster().members[i]
 }
 
-/// The statement in the only frame, a yes, if the roster's key for this agency has signed it.
+/// Returns the statement in the only frame, an acceptance, after verifying it with the agency's roster key.
 fn said(federation: &Federation, i: usize, sent: &[FromNode]) -> SourceStatement {
     let [FromNode::JobReply(reply)] = sent else { panic!("one answer expected: {sent:?}") };
     assert_eq!(reply.answer, JobAnswer::Accepted);
@@ -30,7 +30,7 @@ fn offer(federation: &mut Federation, i: usize) -> SourceStatement {
     said(federation, i, &sent)
 }
 
-/// What the first agency's audit record has, in order.
+/// Returns the statements in the first agency's audit log, in order.
 fn recorded(federation: &Federation) -> Vec<SourceStatement> {
     let source = |(i, event): &(usize, Event)| match event {
         Event::JobAccepted { source, .. } | Event::JobResumed { source, .. } if *i == 0 => {
@@ -119,6 +119,6 @@ fn a_statement_that_cannot_be_made_costs_nobody_the_job() {
     let sent = federation.give(0, offer);
     let [FromNode::JobReply(reply)] = &sent[..] else { panic!("{sent:?}") };
     assert_eq!((&reply.answer, &reply.source), (&JobAnswer::Accepted, &None));
-    assert!(federation.notes.iter().any(|note| note.contains("without a statement")));
+    assert!(federation.notes.iter().any(|note| note.contains("without a source statement")));
     assert!(federation.engines[0].job().is_some());
 }

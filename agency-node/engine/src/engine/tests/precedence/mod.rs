@@ -1,4 +1,4 @@
-//! Jobs that compete for a node's budget or places: the younger one gives way, until it has begun.
+//! Jobs that compete for a node's budget or slots: the younger one gives way, until it has begun.
 
 mod simulation;
 
@@ -18,7 +18,7 @@ type Answers = Vec<(usize, Option<RefusalCode>)>;
 
 const BUSY: Option<RefusalCode> = Some(RefusalCode::Busy);
 
-/// The smallest of some budgets that holds so many jobs like this one.
+/// Returns the smallest of several budgets that fits `count` jobs like this one.
 fn limit_for(job: &Job, count: usize) -> BudgetLimit {
     let cost = job_cost(job).unwrap().unwrap();
     let holds = |limit: &BudgetLimit| {
@@ -30,7 +30,7 @@ fn limit_for(job: &Job, count: usize) -> BudgetLimit {
     limits.into_iter().find(holds).unwrap()
 }
 
-/// Gives an agency a new book with this limit, and this policy.
+/// Gives an agency a new budget ledger with this limit, and this policy.
 fn renew(federation: &mut Federation, agency: usize, limit: BudgetLimit, policy: Policy) {
     let mut book = Book::replay(&[]).unwrap();
     let entry = book.register("d", limit, &now().0, &identity(agency as u8 + 1)).unwrap();
@@ -39,7 +39,7 @@ fn renew(federation: &mut Federation, agency: usize, limit: BudgetLimit, policy:
     federation.engines[agency].set_policy(policy);
 }
 
-/// So many jobs that differ in their nonce alone.
+/// Returns `count` jobs that differ only in their nonce.
 fn jobs(federation: &mut Federation, count: usize) -> Vec<Job> {
     let next = |number| {
         federation.change(|manifest| manifest.nonce = format!("{number:02}"));
@@ -48,7 +48,7 @@ fn jobs(federation: &mut Federation, count: usize) -> Vec<Job> {
     (0..count).map(next).collect()
 }
 
-/// Three jobs, the oldest first, at a first agency with a budget for so many.
+/// Returns three jobs, oldest first, and a federation whose first agency has a budget for `room` of them.
 fn competing(room: usize) -> (Federation, Vec<Job>) {
     let mut federation = Federation::new(JOB);
     let jobs = jobs(&mut federation, 3);

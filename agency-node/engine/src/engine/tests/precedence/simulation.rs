@@ -1,6 +1,6 @@
-//! A seeded simulation of competing jobs with real engines and coordinators. Budgets, places, the order of approvals and of
-//! frames, and restarts of nodes and of the aggregator are random. No deadline for approvals ever passes, so a job that ends
-//! has advanced, or was refused for a budget that another one has spent.
+//! A seeded simulation of competing jobs with real engines and coordinators. Budgets, slots, the order of approvals and
+//! of frames, and restarts of nodes and of the aggregator are random. No deadline for approvals ever passes, so a job
+//! that ends has advanced, or was refused for a budget that another one has spent.
 //!
 //! `TRIBUTARY_TEST_SEEDS` sets the number of seeds.
 
@@ -39,7 +39,7 @@ enum Outcome {
     Ended(EndReason),
 }
 
-/// A job at the aggregator.
+/// A job with its coordinator at the aggregator.
 struct Driven {
     coordinator: Coordinator,
     bridge: Bridge,
@@ -69,7 +69,7 @@ struct World {
     random: u64,
 }
 
-/// What is the same for all seeds, and slow to make.
+/// Expensive fixtures that all seeds share.
 struct Prepared {
     jobs: Vec<Job>,
     /// For one, two and three jobs.
@@ -84,7 +84,7 @@ impl Prepared {
 }
 
 impl World {
-    /// So many of five nodes are old on average.
+    /// On average, `old_nodes` of the five nodes ignore ranks.
     fn new(prepared: &Prepared, seed: u64, old_nodes: usize) -> Self {
         let approvals = (0..AGENCIES).flat_map(|agency| (0..JOBS).map(move |job| (agency, job)));
         let mut world = Self {

@@ -1,6 +1,6 @@
-//! What `agency-node budget` does with the book: show it, check it, mend it.
+//! The `agency-node budget` operations that show, verify and repair the budget ledger.
 //!
-//! Looks at the state as it is, so that a book that is not the newest can be looked into.
+//! Most open the state without the rollback check, so that an outdated ledger can be inspected.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,11 +18,11 @@ use crate::state::anchor::contains;
 use crate::state::halt;
 use crate::state::storage::{Durable as _, Storage};
 
-/// Why jobs end when the book is mended.
+/// The reason why jobs end when the ledger is repaired.
 const OLDER_STATE: (&str, &str) =
     ("an older state was put back", "its keys belong to the lost state");
 
-/// Spent, reserved and left, per dataset, and the book's head.
+/// Prints each dataset's spent, reserved and remaining budget, and the ledger's head.
 pub(crate) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let storage = dir.storage_as_it_is().await?;
     warn(&storage).await;
@@ -33,13 +33,13 @@ pub(crate) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     }
     print_accounts(&book);
     println!(
-        "book: {} entries, head {head}; keep a note of it off this machine",
+        "budget ledger: {} entries, head {head}; keep a note of it off this machine",
         book.head().length
     );
     Ok(())
 }
 
-/// By dataset; the book itself under a name that no dataset can have.
+/// Returns the status by dataset. The ledger's own data is under a key that is not a valid dataset name.
 fn as_json(book: &Book, head: &str) -> anyhow::Result<serde_json::Value> {
     let shared = book.shared().keys();
     let all: BTreeMap<&String, BudgetStatus> = book
@@ -76,31 +76,31 @@ pub(crate) fn print_accounts(book: &Book) {
     }
 }
 
-/// What else there is to know of an account, in a line each.
+/// Returns additional notes about an account, one per line.
 pub(crate) fn remarks(book: &Book, name: &str) -> Vec<String> {
     let Some(s) = book.status(name) else { return Vec::new() };
     let mut lines = Vec::new();
     if s.share > 0.0 {
         lines.push(format!(
-            "{name}: {:.0} % of what it may release is used up; the first release costs most epsilon, later \
-             ones ever less",
+            "{name}: {:.0} % of its privacy budget is used up; the first release adds the most epsilon, and each \
+             later one adds less",
             (s.share * 100.0).max(1.0)
         ));
     }
     if s.delta_share > 0.1 {
         lines.push(format!(
-            "{name}: {:.0} % of the delta that is kept for masking, sampler and cryptography is used up; a \
+            "{name}: {:.0} % of the delta that is reserved for masking, sampling and cryptography is used up; a \
              lower limit makes room (`budget tighten`)",
             s.delta_share * 100.0
         ));
     }
     let sharing = book.shared().iter().filter(|(_, account)| *account == name);
-    lines.extend(sharing.map(|(other, _)| format!("{other}: pays from the budget of {name}")));
+    lines.extend(sharing.map(|(other, _)| format!("{other}: shares the budget of {name}")));
     if s.unprotected {
-        lines.push(format!("{name}: no bound: exact sums have left (mode none)"));
+        lines.push(format!("{name}: no bound: exact sums were released (mode none)"));
     }
     if s.written_off {
-        let lost = "entries of the book were lost; all of the budget counts as spent";
+        let lost = "entries of the budget ledger were lost; all of the budget counts as spent";
         lines.push(format!("{name}: {lost}"));
     }
     lines
@@ -116,29 +116,29 @@ pub(crate) async fn tighten(dir: &DataDir, dataset: &str, epsilon: f64) -> anyho
     Ok(())
 }
 
-/// Counts what another book of this agency has spent.
+/// Adds the spending of another budget ledger of this agency.
 pub(crate) async fn absorb(dir: &DataDir, file: &Path, key: Option<&str>) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     let (own, lines) = (storage.book().await?, read_lines(file)?);
     let identity = dir.identity()?;
     let key = key.map(VerifyingKey::from_hex).transpose()?;
     check_lines(&lines, &key.unwrap_or_else(|| identity.verifying_key())).with_context(|| {
-        format!("{} is not a book of this key; --key names another one", file.display())
+        format!("{} is not a budget ledger signed by this key; --key names another one", file.display())
     })?;
     let (mut book, counted) = (Book::replay(&own)?, parse(&lines)?);
     let entries = book.absorb(&own, &counted, &timestamp(), &identity)?;
     storage.append_all(&entries).await?;
     match entries.len() {
-        0 => println!("nothing that does not count here already"),
+        0 => println!("all of its charges are already counted here"),
         _ => print_accounts(&book),
     }
     settle(&storage, file, &counted).await
 }
 
-/// Lets a node that stays away connect again, if the other book is the one that it stays away for.
+/// Lets a halted node connect again, if the absorbed ledger is the one that caused the halt.
 async fn settle(storage: &Storage, file: &Path, counted: &[Entry]) -> anyhow::Result<()> {
     let halt = storage.halt().await?.filter(|halt| halt.why.is_some());
-    // Also where nobody has heard of the other book yet.
+    // This also applies if the other ledger has not caused a halt yet.
     let is_settled = halt::settle(storage, Some(counted)).await?;
     let Some(halt) = halt else { return Ok(()) };
     if is_settled {
@@ -146,8 +146,8 @@ async fn settle(storage: &Storage, file: &Path, counted: &[Entry]) -> anyhow::Re
         return Ok(());
     }
     println!(
-        "ATTENTION: the node still stays away: the aggregator has heard of a book with {} entries, and {} has {} or is \
-         another one. Export it again where it is newest",
+        "ATTENTION: the node still refuses to connect: the aggregator has seen a budget ledger with {} entries, and \
+         {} has {} or is a different ledger. Export it again from the newest copy",
         halt.entries.unwrap_or_default(),
         file.display(),
         counted.len()
@@ -155,7 +155,7 @@ async fn settle(storage: &Storage, file: &Path, counted: &[Entry]) -> anyhow::Re
     Ok(())
 }
 
-/// The book as JSON lines.
+/// Prints the budget ledger as JSON lines.
 pub(crate) async fn export(dir: &DataDir) -> anyhow::Result<()> {
     let storage = dir.storage_as_it_is().await?;
     warn(&storage).await;
@@ -163,7 +163,7 @@ pub(crate) async fn export(dir: &DataDir) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks chain, signatures, sums and the head outside the database; then what was kept elsewhere.
+/// Verifies the hash chain, signatures, totals and head file, and then any given export or head.
 pub(crate) async fn verify(
     dir: &DataDir,
     export: Option<&Path>,
@@ -178,32 +178,32 @@ pub(crate) async fn verify(
         let kept = Head::parse(head).context("--head: expected LENGTH:HASH")?;
         ensure!(
             contains(&storage.book().await?, &kept),
-            "the book does not contain the head {head}"
+            "the budget ledger does not contain the head {head}"
         );
-        println!("the head {head} is part of the book");
+        println!("the head {head} is part of the budget ledger");
     }
     if let Some(path) = export {
         let kept = read_lines(path)?;
         if lines.len() < kept.len() || lines.iter().zip(&kept).any(|(a, b)| a != b) {
-            bail!("{} is not the beginning of this book", path.display());
+            bail!("{} is not the beginning of this budget ledger", path.display());
         }
-        println!("{} holds the first {} entries of the book", path.display(), kept.len());
+        println!("{} holds the first {} entries of the budget ledger", path.display(), kept.len());
     }
-    println!("the budget book holds: {} entries, head {}", found.length, found.hash);
+    println!("the budget ledger is valid: {} entries, head {}", found.length, found.hash);
     Ok(())
 }
 
-/// For an auditor: an exported book against an agency's signing key, without its data directory.
+/// Verifies an exported ledger against an agency's signing key, for an auditor without the data directory.
 pub(crate) fn audit(path: &Path, key: &str) -> anyhow::Result<()> {
     let lines = read_lines(path)?;
     let head = check_lines(&lines, &VerifyingKey::from_hex(key)?)?;
     let book = Book::replay(&parse(&lines)?)?;
     print_accounts(&book);
-    println!("{} holds: {} entries, head {}", path.display(), head.length, head_text(&head));
+    println!("{} is valid: {} entries, head {}", path.display(), head.length, head_text(&head));
     Ok(())
 }
 
-/// Brings the book forward from an export that was kept elsewhere.
+/// Restores the ledger's missing entries from an export.
 pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<()> {
     let storage = dir.storage_as_it_is().await?;
     let (lines, kept) = (storage.book_lines().await?, read_lines(path)?);
@@ -211,25 +211,25 @@ pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
     check_lines(&kept, &dir.identity()?.verifying_key())?;
     ensure!(
         lines.len() <= kept.len() && lines.iter().zip(&kept).all(|(a, b)| a == b),
-        "{} does not go on from this book; nothing was changed",
+        "{} does not extend this budget ledger; nothing was changed",
         path.display()
     );
     if let Some(newest) = storage.anchor().read()?.filter(|head| !contains(&entries, head)) {
         bail!(
-            "{} ends at entry {}, and the book had {}: a newer export is needed; nothing was changed",
+            "{} ends at entry {}, and the budget ledger had {}: a newer export is needed; nothing was changed",
             path.display(),
             entries.len(),
             newest.length
         );
     }
-    // With the head beside it the export is known to have everything.
+    // If the head file exists, the export is known to be complete.
     let headed = storage.anchor().read()?.is_some();
     let mut book = Book::replay(&entries)?;
     let missing = entries.get(lines.len()..).unwrap_or_default();
     storage.append_all(missing).await?;
     end_jobs(dir, &storage, Some(&mut book), OLDER_STATE).await?;
     if headed {
-        // Jobs that began after this state was written: it lacks what they need to go on.
+        // Close the jobs that began after this state was written, since it lacks the data to resume them.
         let open = book.datasets().values().flat_map(|account| account.open.keys());
         for job in open.cloned().collect::<Vec<String>>() {
             if let Some(entry) = book.close(&job, &timestamp(), &dir.identity()?)? {
@@ -238,19 +238,19 @@ pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
         }
     }
     storage.check_anchor().await?;
-    println!("{} entries were restored; the book has {}", missing.len(), book.head().length);
+    println!("{} entries were restored; the budget ledger has {}", missing.len(), book.head().length);
     settle(&storage, path, &entries).await?;
     for name in book.datasets().keys().chain(book.shared().keys()) {
         if !storage.datasets().await?.iter().any(|row| row.name == *name) {
             println!(
-                "{name} is in the book but not registered here: add it again, on its old terms"
+                "{name} is in the budget ledger but not registered here: add it again, on its old terms"
             );
         }
     }
     Ok(())
 }
 
-/// Gives up what is lost: every budget counts as spent.
+/// Writes off the lost entries by treating every budget as spent.
 pub(crate) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
     let storage = dir.storage_as_it_is().await?;
     let mut book = Book::replay(&storage.book().await?)?;
@@ -258,7 +258,7 @@ pub(crate) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
     let lost = storage.anchor().read()?.filter(|lost| lost.length > own.length);
     let Some(lost) = lost.or(stays_away(&storage).await?.then_some(own)) else {
         bail!(
-            "the book is not behind its head file, and the aggregator has heard of no other: there is nothing to write off"
+            "the budget ledger is not behind its head file, and the aggregator has seen no other: there is nothing to write off"
         );
     };
     let entry = book.write_off(&lost, &timestamp(), &dir.identity()?)?;
@@ -266,19 +266,19 @@ pub(crate) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
     end_jobs(dir, &storage, Some(&mut book), OLDER_STATE).await?;
     halt::settle(&storage, None).await?;
     println!(
-        "entries up to {} are given up; every budget of this book counts as spent. New records can \
-         be registered under new names",
+        "entries up to {} are written off; every budget in this ledger counts as spent. New records can be \
+         registered under new names",
         head_text(&lost)
     );
     Ok(())
 }
 
-/// Whether the node stays away from the aggregator because of another book.
+/// Returns whether the node refuses to connect because of another ledger.
 async fn stays_away(storage: &Storage) -> anyhow::Result<bool> {
     Ok(storage.halt().await?.is_some_and(|halt| halt.why.is_some()))
 }
 
-/// Accepts a book whose head file is lost, or of which the aggregator says that another one went further.
+/// Accepts the ledger as up to date although its head file is lost, or the aggregator reports a longer one.
 pub(crate) async fn accept_head(dir: &DataDir, head: &str) -> anyhow::Result<()> {
     let storage = dir.storage_as_it_is().await?;
     let book = Book::replay(&storage.book().await?)?;
@@ -286,27 +286,27 @@ pub(crate) async fn accept_head(dir: &DataDir, head: &str) -> anyhow::Result<()>
         (storage.anchor().read()?.is_none(), stays_away(&storage).await?);
     ensure!(
         is_missing || stays_away,
-        "{} is there: only a missing one can be accepted again",
+        "{} exists: a head can be accepted only if this file is missing",
         storage.anchor().path().display()
     );
     let found = head_text(book.head());
-    ensure!(found == head, "the book's head is {found}; nothing was changed");
+    ensure!(found == head, "the budget ledger's head is {found}; nothing was changed");
     if is_missing {
         storage.anchor().set(book.head())?;
         println!("{} was written again", storage.anchor().path().display());
     } else {
-        // A missing file and the aggregator's word are two matters.
+        // Dismissing the aggregator's report does not waive the check of the head file.
         storage.check_anchor().await?;
     }
     if stays_away {
         halt::settle_up_to(&storage, None, Some(book.head().length)).await?;
-        println!("nothing is missing in this book, you say: the node may connect again");
+        println!("you confirmed that this budget ledger is complete: the node may connect again");
     }
     Ok(())
 }
 
-/// Ends the jobs in progress, whose keys and rounds belong to a state that is lost. With a `book` what they did not use
-/// is free again. `cause` is for their records, and `why` for whoever sits here.
+/// Ends the jobs in progress, whose keys and rounds belong to a lost state. With a `ledger`, their unused reservations
+/// are freed. `cause` is stored with each job, and `why` is printed for the operator.
 pub(crate) async fn end_jobs(
     dir: &DataDir,
     storage: &Storage,

@@ -1,4 +1,4 @@
-//! A book that was restored is noticed, looked into, and mended from an export or given up.
+//! Tests that a rolled-back budget ledger is detected, can be inspected, and is repaired from an export or written off.
 
 use tributary_job::Operation;
 
@@ -9,7 +9,7 @@ use crate::state::anchor::head_after;
 
 const AT: &str = "2026-01-01T00:00:00Z";
 
-/// A directory with a book of these many charges, and its lines.
+/// Writes a budget ledger with `charges` charges and returns its lines.
 async fn with_charges(dir: &DataDir, charges: u32) -> Vec<String> {
     let (storage, identity) = (dir.storage().await.unwrap(), dir.identity().unwrap());
     let mut book = Book::replay(&[]).unwrap();
@@ -26,7 +26,7 @@ async fn with_charges(dir: &DataDir, charges: u32) -> Vec<String> {
     storage.book_lines().await.unwrap()
 }
 
-/// Cuts the book's end off, as an older database would.
+/// Truncates the ledger, as restoring an older database would.
 async fn cut(dir: &DataDir, keep: usize) {
     let storage = dir.storage_as_it_is().await.unwrap();
     storage.close().await;

@@ -1,7 +1,7 @@
-//! `agency-node dataset card`: what others are told about a dataset.
+//! The `agency-node dataset card` command, which manages a dataset's public description.
 //!
-//! A person writes it. The table is opened to see that its columns are there, and read to warn of bounds that were taken
-//! from it.
+//! A person writes the card. The table is opened to check that the columns exist, and is read to warn about bounds that
+//! were taken from it.
 
 mod skeleton;
 
@@ -23,14 +23,14 @@ use crate::datasets::records::{ColumnContent, Records};
 use crate::engine::Now;
 use crate::state::storage::{Change, DatasetRow, Storage};
 
-/// What is to be done with a card.
+/// The action to perform on a dataset card.
 #[derive(Debug, Default, clap::Args)]
 #[group(multiple = false)]
 pub struct CardAction {
     /// Print a file to fill in, with the names of the table's columns. Nothing is published.
     #[arg(long)]
     new: bool,
-    /// Publish this file, in place of the card that is there.
+    /// Publish this file, replacing the current card.
     #[arg(long, value_name = "CARD.toml")]
     set: Option<PathBuf>,
     /// Print the card as a file, to change it and publish it again.
@@ -41,9 +41,9 @@ pub struct CardAction {
     withdraw: bool,
 }
 
-/// Does it.
+/// Runs the command.
 pub(super) async fn card(dir: &DataDir, name: &str, action: &CardAction) -> anyhow::Result<()> {
-    // A daemon may be writing the book just now: its newest head is the daemon's to check.
+    // Skip the head check, because a running daemon may be writing the ledger.
     let storage = dir.storage_as_it_is().await?;
     let datasets = storage.datasets().await?;
     let row = context::registered(&datasets, name)?;
@@ -75,7 +75,7 @@ pub(super) async fn card(dir: &DataDir, name: &str, action: &CardAction) -> anyh
     Ok(())
 }
 
-/// Publishes a file, with what is known of the dataset by its registration.
+/// Publishes a card file together with the facts from the dataset's registration.
 pub(crate) async fn publish(
     dir: &DataDir,
     storage: &Storage,
@@ -96,7 +96,7 @@ pub(crate) async fn publish(
     let by_studies = read_by_studies(storage, &before, &card).await?;
     by_studies.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     println!(
-        "The aggregator gets it from the running daemon and shows it to everybody with a role there"
+        "The aggregator gets it from the running daemon and shows it to its users"
     );
     if storage.retired().await?.contains_key(name) {
         println_hint!(
@@ -110,11 +110,11 @@ pub(crate) async fn publish(
 pub(crate) struct Draft {
     /// The card.
     pub(crate) card: DatasetCard,
-    /// What to think about first.
+    /// Warnings to consider before publishing.
     pub(crate) warnings: Vec<String>,
 }
 
-/// What the next card of a dataset says by its registration; refused for one that has none any more.
+/// Returns the registration facts for a dataset's next card. Fails if the dataset is withdrawn.
 pub(crate) async fn facts(
     dir: &DataDir,
     storage: &Storage,
@@ -137,14 +137,14 @@ pub(crate) async fn facts(
     })
 }
 
-/// Reads a card that a person has written, and holds it against the table.
+/// Parses a card and checks it against the table.
 pub(crate) fn draft(text: &str, facts: Facts, row: &DatasetRow) -> anyhow::Result<Draft> {
     let card = DatasetCard::from_toml(text, facts)?;
     let warnings = look(&card, &records(row)?)?;
     Ok(Draft { card, warnings })
 }
 
-/// Publishes a card in place of the one that is there. Says so in a line.
+/// Publishes a card, replacing the current one, and returns a one-line confirmation.
 pub(crate) async fn publish_card(
     storage: &Storage,
     card: &DatasetCard,
@@ -157,25 +157,25 @@ pub(crate) async fn publish_card(
     Ok(outcome)
 }
 
-/// Removes the card of a dataset from the catalogue. Says so in a line.
+/// Removes a dataset's card from the catalogue, and returns a one-line confirmation.
 pub(crate) async fn withdraw_card(
     storage: &Storage,
     name: &str,
     now: &Now,
 ) -> anyhow::Result<String> {
-    let outcome = format!("{name} has no card any more");
+    let outcome = format!("{name} no longer has a card");
     note(storage, outcome.clone(), now).await?;
     storage.withdraw_card(name).await?;
     Ok(outcome)
 }
 
-/// A file to fill in for a table.
+/// Returns a card template for a table.
 pub(crate) fn form(row: &DatasetRow) -> anyhow::Result<String> {
     let columns = records(row)?.columns().with_context(|| row.path.clone())?;
     Ok(skeleton::form(columns.as_deref()))
 }
 
-/// Says which columns jobs may read from now on that the card before, canonical text, has hidden.
+/// Warns about columns that the previous card (canonical text) hid and that jobs may now read.
 fn warn_of_shown(before: &str, now: Option<&DatasetCard>) {
     let shown = shown_again(before, now);
     if !shown.is_empty() {
@@ -187,7 +187,7 @@ fn warn_of_shown(before: &str, now: Option<&DatasetCard>) {
     }
 }
 
-/// Columns that a card before, canonical text, has hidden and this one does not.
+/// Returns the columns that the previous card (canonical text) hid and the new one does not.
 pub(crate) fn shown_again(before: &str, now: Option<&DatasetCard>) -> Vec<String> {
     let hides = |card: &DatasetCard, name: &String| {
         card.columns.get(name).is_some_and(|column| column.hidden)
@@ -197,8 +197,8 @@ pub(crate) fn shown_again(before: &str, now: Option<&DatasetCard>) -> Vec<String
     names.filter(|name| now.is_none_or(|now| !hides(now, name))).cloned().collect()
 }
 
-/// What to say of columns that the card before, canonical text, did not show, where studies are approved that name no columns:
-/// their jobs read what the card shows.
+/// Returns a warning about newly shown columns if there are approved studies without a column list, whose jobs may read
+/// everything on the card.
 pub(crate) async fn read_by_studies(
     storage: &Storage,
     before: &str,
@@ -221,15 +221,16 @@ pub(crate) async fn read_by_studies(
         studies.map(|(hash, _)| hash.get(..12).unwrap_or(hash.as_str())).collect();
     Ok((!new.is_empty() && !studies.is_empty()).then(|| {
         format!(
-            "jobs of studies that are approved may read these columns from now on, and nobody is asked: {}. The studies name no \
-             columns of their own: {}. `agency-node study revoke` ends one",
+            "jobs of studies that are approved may read these columns from now on, without further approval: {}. The \
+             studies name no columns of their own: {}. `agency-node study revoke` ends one",
             new.join(", "),
             studies.join(", ")
         )
     }))
 }
 
-/// Checks a card against the table: refused if columns are not there; warnings of bounds that are in the records.
+/// Checks a card against the table. Missing columns are errors, and bounds that equal the records' extremes give
+/// warnings.
 fn look(card: &DatasetCard, records: &Records) -> anyhow::Result<Vec<String>> {
     if card.columns.is_empty() {
         return Ok(Vec::new());
@@ -238,7 +239,7 @@ fn look(card: &DatasetCard, records: &Records) -> anyhow::Result<Vec<String>> {
     let read = card.columns.values().any(is_read);
     let records = if read { &records.snapshot()? } else { records };
     let known = records.columns()?;
-    // Where there is no header, only a cell shows that there is a column.
+    // Without a header, a column can be detected only by reading its cells.
     let read = card.columns.iter().filter(|(_, column)| known.is_none() || is_read(column));
     let read: Vec<String> = read.map(|(name, _)| name.clone()).collect();
     let has = |name: &String| known.as_ref().is_none_or(|known| known.contains(name));
@@ -270,7 +271,7 @@ fn look(card: &DatasetCard, records: &Records) -> anyhow::Result<Vec<String>> {
     Ok(warnings)
 }
 
-/// That most cells of a column are none of what its card says: they would count as missing, and nobody else hears of it.
+/// Returns a warning if most cells of a column do not have the card's type. They would silently count as missing.
 fn unread(name: &str, column: &ColumnCard, held: ColumnContent) -> Option<String> {
     let (what, read, remedy) = match (&column.number, &column.date) {
         (Some(_), _) => ("number", held.numbers, "decimal = \",\" or \".\""),
@@ -280,16 +281,17 @@ fn unread(name: &str, column: &ColumnCard, held: ColumnContent) -> Option<String
     let ColumnContent { cells, .. } = held;
     (2 * read < cells).then(|| {
         format!(
-            "columns.{name}.{what}: of {cells} cells {read} are read as a {what}, and all others count as missing. Say how the \
-             file writes them, as in {remedy} under [written.{}] of the mapping",
+            "columns.{name}.{what}: of {cells} cells {read} are read as a {what}, and all others count as missing. \
+             Specify their format, as in {remedy} under [written.{}] of the mapping",
             key(name)
         )
     })
 }
 
-/// Hidden columns whose cells jobs can read under another name: one that the mapping leaves to them, or that the card shows.
+/// Returns warnings about hidden columns that jobs can read under another name, which the mapping exposes or the card
+/// shows.
 pub(super) fn within_reach(card: &DatasetCard, records: &Records) -> anyhow::Result<Vec<String>> {
-    // Where only rows say which columns there are, none are known.
+    // A format without a header has no known columns.
     let known = records.columns()?;
     let hidden = card.columns.iter().filter(|(_, column)| column.hidden);
     let hidden: BTreeSet<String> = hidden.map(|(name, _)| column_key(name)).collect();
@@ -313,8 +315,8 @@ pub(super) fn within_reach(card: &DatasetCard, records: &Records) -> anyhow::Res
     made_of.retain(|(_, inputs)| !inputs.is_empty());
     let warning = |(name, inputs): (String, Vec<String>)| {
         format!(
-            "columns.{name}: your mapping makes it from {}, which nothing hides: hide that, too, or write `unmapped = \
-             \"hide\"` in the mapping",
+            "columns.{name}: your mapping derives it from {}, which is not hidden: hide that, too, or write \
+             `unmapped = \"hide\"` in the mapping",
             inputs.join(", ")
         )
     };
@@ -326,7 +328,7 @@ pub(super) fn within_reach(card: &DatasetCard, records: &Records) -> anyhow::Res
         });
         (!inputs.is_empty()).then(|| {
             format!(
-                "columns.{name}: your mapping makes it from {}, which the card hides, and jobs may read it",
+                "columns.{name}: your mapping derives it from {}, which the card hides, and jobs may read it",
                 inputs.join(", ")
             )
         })
@@ -337,7 +339,7 @@ pub(super) fn within_reach(card: &DatasetCard, records: &Records) -> anyhow::Res
 fn missing(name: &str, known: Option<&[String]>) -> Mistake {
     let nearest = nearest(name, known.unwrap_or_default().iter().map(String::as_str));
     let problem = match nearest {
-        Some(meant) => format!("the table has no such column, is {meant:?} meant?"),
+        Some(meant) => format!("the table has no such column; did you mean {meant:?}?"),
         None => "the table has no such column".to_owned(),
     };
     Mistake { field: format!("columns.{name}"), problem }
@@ -347,12 +349,12 @@ fn records(row: &DatasetRow) -> anyhow::Result<Records> {
     row.records().map_err(anyhow::Error::msg)
 }
 
-/// How a card is called on both sides: the beginning of its hash.
+/// Returns the hash prefix by which the node and the aggregator identify a card.
 fn hash(text: &str) -> String {
     hex::encode(card_digest(text.as_bytes()).0).chars().take(12).collect()
 }
 
-/// An entry of the audit record.
+/// Records a card command in the audit log.
 async fn note(storage: &Storage, outcome: String, now: &Now) -> anyhow::Result<()> {
     Ok(storage.record(&now.0, &done("dataset card", outcome), Change::None).await?)
 }

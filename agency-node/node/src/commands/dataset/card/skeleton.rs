@@ -1,4 +1,4 @@
-//! A card to fill in: the form, and the names of a table's columns.
+//! The template of a dataset card, with the names of a table's columns.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -29,15 +29,16 @@ modifiers = []                            # such as "NCU" (no commercial use), "
 # date = { min = "2013-01-01", max = "2013-12-31" }, with time = true if the hour may be asked for
 "#;
 
-/// What stands above a file that somebody gets at a terminal.
+/// Returns the comment above a template that is printed to the terminal.
 pub(super) fn introduction(name: &str) -> String {
     format!(
-        "# What others are told about {name}. All of it is published as it is, names of columns too: take out what is not\n\
+        "# The public description of {name}. All of it is published as it is, names of columns too: take out what is \
+         not\n\
          # for others. Then: agency-node dataset card {name} --set FILE\n"
     )
 }
 
-/// The file for a dataset whose table has these columns, or no header.
+/// Returns the template for a table with these columns, or without a header.
 pub(super) fn form(columns: Option<&[String]>) -> String {
     let mut out = FORM.to_owned();
     let Some(columns) = columns else {
@@ -59,7 +60,7 @@ pub(super) fn form(columns: Option<&[String]>) -> String {
     out
 }
 
-/// A name as a key of TOML.
+/// Formats a name as a TOML key.
 pub(crate) fn key(name: &str) -> String {
     let bare = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     match !name.is_empty() && name.chars().all(bare) {

@@ -79,11 +79,11 @@ async fn a_card_that_does_not_fit_the_table_changes_nothing() {
     set(&root, &dir, CARD).await.unwrap();
     let columns = "[columns.ages]\nnumber = { min = 0, max = 120 }\n[columns.city]\n";
     let error = set(&root, &dir, &format!("{CARD}{columns}")).await.unwrap_err();
-    for part in ["nothing was published", "columns.ages", "is \"age\" meant?", "columns.city"] {
+    for part in ["nothing was published", "columns.ages", "did you mean \"age\"?", "columns.city"] {
         assert!(error.contains(part), "{part}: {error}");
     }
     let error = set(&root, &dir, &CARD.replace("title", "titel")).await.unwrap_err();
-    assert!(error.contains("is `title` meant?"), "{error}");
+    assert!(error.contains("did you mean `title`?"), "{error}");
     assert_eq!(published(&dir).await.unwrap().facts.version, 1);
 }
 
@@ -113,7 +113,7 @@ fn a_hidden_column_that_jobs_can_read_by_its_name_in_the_file_is_named() {
         (rule.to_owned(), both.as_str(), false),
         (format!("unmapped = \"hide\"\n{rule}"), hides, false),
     ] {
-        // Rows of JSON say which columns there are, and a table finds its columns whatever the case.
+        // JSON rows determine the columns, and column names match case-insensitively.
         for (file, table) in [
             ("t.csv", "age,salary\n31,50000\n"),
             ("u.csv", "age,SALARY\n31,50000\n"),
@@ -127,13 +127,13 @@ fn a_hidden_column_that_jobs_can_read_by_its_name_in_the_file_is_named() {
             let text = format!("{CARD}{columns}");
             let card = DatasetCard::from_toml(&text, facts_of_a()).unwrap();
             let said = within_reach(&card, &records).unwrap();
-            let is_warned = said.iter().any(|line| line.contains("makes it from salary"));
+            let is_warned = said.iter().any(|line| line.contains("derives it from salary"));
             assert_eq!(is_warned, warned, "{file}: {said:?}");
         }
     }
 }
 
-/// What the card shows of a column, whatever another one hides.
+/// A column that the card shows is readable even if its source is hidden.
 #[test]
 fn a_shown_column_that_the_mapping_makes_of_a_hidden_one_is_named() {
     let dir = tempfile::tempdir().unwrap();
@@ -148,12 +148,12 @@ fn a_shown_column_that_the_mapping_makes_of_a_hidden_one_is_named() {
     let (rule, hides) =
         ("[columns.pay]\nexpr = \"salary / 12\"\n", "[columns.salary]\nhidden = true\n");
     let said = of(rule, &format!("{hides}[columns.pay]\n"));
-    assert!(said.contains("columns.pay: your mapping makes it from salary, which the card hides"));
+    assert!(said.contains("columns.pay: your mapping derives it from salary, which the card hides"));
     assert_eq!(of(rule, hides), "", "then it is hidden, too");
     assert!(of("[columns.salary]\nfrom = \"rent\"\n", hides).contains("from rent"));
 }
 
-/// An approval covers them that was given before.
+/// An earlier approval covers the new columns.
 #[tokio::test]
 async fn columns_that_approved_studies_get_by_a_new_card_are_named() {
     let (_root, dir, _) = waiting().await;
@@ -182,7 +182,7 @@ async fn columns_that_approved_studies_get_by_a_new_card_are_named() {
         context.record(&event, Change::Decide { job: hash, decision: &decision }).await.unwrap();
     }
     let said = read_by_studies(&storage, &before, &after).await.unwrap().unwrap();
-    assert!(said.contains("nobody is asked: y. ") && said.contains(&study[..12]), "{said}");
+    assert!(said.contains("without further approval: y. ") && said.contains(&study[..12]), "{said}");
     assert!(!said.contains(&named[..12]), "{said}");
     let same = after.to_canonical().unwrap();
     assert_eq!(read_by_studies(&storage, &same, &after).await.unwrap(), None);
@@ -217,7 +217,7 @@ fn a_bound_that_stands_in_the_records_is_named() {
     let found = warnings("t.csv", table, &age(17, 120)).unwrap();
     assert!(found.len() == 1 && found[0].contains("columns.age.number: min = 17"), "{found:?}");
     assert_eq!(warnings("t.csv", table, &age(17, 90)).unwrap().len(), 2);
-    // Without a header, rows say which columns there are.
+    // Without a header, the rows determine the columns.
     let lines = "{\"age\": 31}\n{\"age\": 17}\n";
     assert_eq!(warnings("t.jsonl", lines, &age(0, 31)).unwrap().len(), 1);
     let error = warnings("t.jsonl", lines, "[columns.sex]\n").unwrap_err();

@@ -1,4 +1,4 @@
-//! Studies among the requests: somebody asks for access to a dataset, and a data steward decides once for many jobs.
+//! Study requests, with which a researcher asks for access to a dataset and a data steward decides once for many jobs.
 
 use anyhow::{Context, bail, ensure};
 use tributary_job::catalogue::Study;
@@ -27,12 +27,12 @@ pub struct OfferedStudy {
 }
 
 impl OfferedStudy {
-    /// How it stands, were this decided.
+    /// Returns the study's status under the given consent state.
     pub fn standing(&self, context: &CommandContext, consent: &Consent) -> Standing {
         self.with_case(context, |case| standing(&context.policy.approval, consent, case))
     }
 
-    /// Judges something about it as it is now.
+    /// Calls `judges` with the study's current facts.
     fn with_case<T>(
         &self,
         context: &CommandContext,
@@ -52,7 +52,7 @@ impl OfferedStudy {
         judges(&case)
     }
 
-    /// In plain words, for whoever decides about it.
+    /// Builds the study's brief for the data steward.
     pub fn brief(&self, context: &CommandContext) -> StudyBrief {
         let dataset = &self.study.dataset;
         let card = with_made(card_of(&context.cards, dataset), context.consent.made.get(dataset));
@@ -74,7 +74,7 @@ impl OfferedStudy {
         StudyBrief { requester: requester.cloned(), ..brief }
     }
 
-    /// What is wrong with the dataset, for the steward's eyes.
+    /// Returns problems with the dataset, for the steward only.
     pub(crate) fn warnings(&self, context: &CommandContext) -> Vec<String> {
         let dataset = &self.study.dataset;
         let row = context.datasets.iter().find(|row| row.name == *dataset);
@@ -86,7 +86,7 @@ impl OfferedStudy {
         self.hash.get(..12).unwrap_or(&self.hash)
     }
 
-    /// Where it stands.
+    /// Returns the study's status as a request.
     pub(crate) fn state(&self, context: &CommandContext) -> State {
         let (state, why) = match self.standing(context, &context.consent) {
             Standing::Approved { grounds: Grounds::Study { name, expires, .. }, .. }
@@ -122,7 +122,8 @@ pub async fn all(context: &CommandContext) -> anyhow::Result<Vec<OfferedStudy>> 
     Ok(read.collect())
 }
 
-/// The one study whose hash begins like this; `None` if there is none, and it may be a job.
+/// Finds the unique study with this hash prefix. Returns `None` if there is none, in which case the prefix may name a
+/// job.
 pub(crate) async fn find(
     context: &CommandContext,
     prefix: &str,
@@ -164,7 +165,7 @@ pub(super) fn show(
     Ok(())
 }
 
-/// Approves a study. What would not hold is not stored.
+/// Approves a study. An invalid approval is not stored.
 pub(crate) async fn approve(
     context: &CommandContext,
     offered: &OfferedStudy,
@@ -184,15 +185,15 @@ pub(super) async fn draft_for_study(
 ) -> anyhow::Result<Approval> {
     let (study, hash) = (&offered.study, offered.hash.as_str());
     let dataset = &study.dataset;
-    // An agency is in a project whatever becomes of its table: what runs in it has approvals of its own.
+    // Project membership is independent of the dataset version, because the project's jobs have their own approvals.
     let terms =
         if study.charter { Approving { any_version: true, seen: None, ..terms } } else { terms };
     ensure!(
         !(study.charter && terms.own_networks),
         "--own-networks is for studies, and this is a project"
     );
-    // Nothing of a study holds longer than itself.
-    let end = end_of(study).context("the study has no end")?;
+    // An approval cannot outlast its study.
+    let end = end_of(study).context("the study has no end date")?;
     draft(context, steward, (hash, dataset), terms, Some(end)).await
 }
 
@@ -227,19 +228,19 @@ pub(super) async fn submit_for_study(
     let note = note.await?;
     if let Some(project) = study.charter_of() {
         let words = format!(
-            "{steward} approved the project {project} ({}) with {dataset} until {expires}: its jobs may take epsilon {} together",
+            "{steward} approved the project {project} ({}) with {dataset} until {expires}: its jobs may spend epsilon {} together",
             offered.short(),
             study.epsilon
         );
         return Ok(Approved { words, note });
     }
     let words = format!(
-        "{steward} approved the study {} ({}) on {dataset}, {} version, until {expires}: its jobs may take epsilon {} together{}",
+        "{steward} approved the study {} ({}) on {dataset}, {} version, until {expires}: its jobs may spend epsilon {} together{}",
         study.title,
         offered.short(),
         if any_version { "every" } else { "this" },
         study.epsilon,
-        if own_networks { ", and bring networks of their own" } else { "" }
+        if own_networks { ", and use custom networks" } else { "" }
     );
     Ok(Approved { words, note })
 }

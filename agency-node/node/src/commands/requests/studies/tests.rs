@@ -65,10 +65,10 @@ async fn networks_that_jobs_bring_are_covered_only_if_the_steward_says_so() {
         let study = found(&before, &hash).await;
         let terms = Approving { own_networks, ..thirty_days(true) };
         let said = approve(&before, &study, &jane, terms).await.unwrap().words;
-        assert_eq!(said.contains("networks of their own"), own_networks, "{said}");
+        assert_eq!(said.contains("use custom networks"), own_networks, "{said}");
         let after = context(&dir).await;
         let why = study.state(&after).why;
-        assert_eq!(why.contains("with networks that its jobs bring"), own_networks, "{why}");
+        assert_eq!(why.contains("including its jobs' custom networks"), own_networks, "{why}");
         let last = after.storage.audit_tail(1).await.unwrap().concat();
         assert_eq!(last.contains("\"own_networks\":true"), own_networks, "{last}");
     }
@@ -89,7 +89,7 @@ async fn an_approval_that_would_not_hold_is_not_stored() {
     };
     refused(&joe, thirty_days(true), "may not approve").await;
     refused(&jane, Approving { expires: days(41), ..thirty_days(true) }, "40 days").await;
-    refused(&jane, Approving { seen: Some("v0"), ..thirty_days(false) }, "look again").await;
+    refused(&jane, Approving { seen: Some("v0"), ..thirty_days(false) }, "review the request again").await;
     let published = card("x = { about = \"a number\" }").remove("d").unwrap();
     let terms = ("\"permission\":\"GRU\"", "\"modifiers\":[\"NCU\"],\"permission\":\"GRU\"");
     let restricted = published.replace(terms.0, terms.1);
@@ -97,7 +97,7 @@ async fn an_approval_that_would_not_hold_is_not_stored() {
     storage.publish_card("d", 1, &restricted).await.unwrap();
     refused(&jane, thirty_days(true), "NCU: no commercial use").await;
     storage.withdraw_card("d").await.unwrap();
-    // For every version nothing of the file matters.
+    // An approval for all versions does not depend on the file.
     std::fs::remove_file(root.path().join("t.csv")).unwrap();
     refused(&jane, thirty_days(false), "t.csv").await;
     let before = context(&dir).await;
@@ -131,9 +131,9 @@ async fn a_study_is_explained_in_plain_words_and_a_job_names_it() {
         "research of any kind",
         "commercial  no",
         "there is no document of an ethics committee",
-        "answers to questions",
+        "answers to queries",
         "all its jobs together, at most  20",
-        "left for everybody              20.000 of 20",
+        "left for all jobs               20.000 of 20",
         "until 2099-12-31",
         "general research use  fits",
         "none: neither the study nor a card of the dataset names any",
@@ -152,7 +152,7 @@ async fn a_study_is_explained_in_plain_words_and_a_job_names_it() {
     let text = said(&found(&after, &hash).await.brief(&after));
     let wanted = "  x, Y\n  ATTENTION: your card hides Y, which the study does not change\n";
     assert!(text.contains(wanted), "{text}");
-    // It may be a job's.
+    // An unknown hash is not an error, because it may belong to a job.
     assert!(find(&context, "00000000").await.unwrap().is_none());
 }
 
@@ -173,7 +173,7 @@ async fn a_study_that_its_requester_has_closed_is_over_and_nobody_approves_it() 
     assert_eq!(study.state(&after).state, "over");
 }
 
-/// The daemon may be stopped while somebody refuses the study and somebody else approves it again.
+/// The daemon may be stopped while one steward refuses the study and another approves it again.
 #[tokio::test]
 async fn a_study_that_is_refused_ends_its_jobs_for_good() {
     let (hash, _) = canonical(&study("Delays by hour of day"));

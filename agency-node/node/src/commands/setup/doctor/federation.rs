@@ -57,7 +57,7 @@ impl Examination<'_> {
             Ok((due, ends)) => {
                 if due <= now {
                     let message = format!(
-                        "the node's certificate ends at {}, and is due for renewal",
+                        "the node's certificate expires at {}, and is due for renewal",
                         utc(ends)
                     );
                     report.note("certificate", message).fix(self.command("renew"));
@@ -116,8 +116,8 @@ impl Examination<'_> {
         );
         for agency in in_state(PinState::Changed) {
             let message = format!(
-                "the roster has another key for {agency} than the pinned one, so jobs with it are refused. Go on only if \
-                 {agency} itself says that it has replaced its key"
+                "the roster's key for {agency} differs from the pinned one, so jobs with it are refused. Continue \
+                 only if {agency} itself confirms that it has replaced its key"
             );
             let fix = format!("{} && {pin}", self.command(&format!("peers remove {agency}")));
             report.problem("changed-key", message, fix).about(agency);
@@ -141,7 +141,7 @@ impl Examination<'_> {
                 "the policy allows only sums over {needed} agencies, and {enrolled} are enrolled"
             );
             let (advice, fix) = if expected >= needed {
-                ("wait for the invited ones", self.command("peers roster"))
+                ("wait for the invited agencies", self.command("peers roster"))
             } else if expected >= 3 {
                 (
                     "allow smaller sums, or wait for more",

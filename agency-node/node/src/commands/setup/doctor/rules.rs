@@ -27,7 +27,7 @@ impl Examination<'_> {
         datasets.retain(DatasetState::is_offered);
         if datasets.is_empty() {
             let fix = self.command("dataset add NAME --path FILE");
-            report.problem("dataset", "no dataset is on offer", fix);
+            report.problem("dataset", "no dataset is available to jobs", fix);
         }
         for DatasetState { row, problem, beyond, budget, .. } in &datasets {
             let name = &row.name;
@@ -81,12 +81,12 @@ impl Examination<'_> {
         let (option, message) = match card.map(|text| DatasetCard::from_canonical(text)) {
             Some(Ok(card)) if card.columns.values().any(|column| !column.hidden) => return,
             Some(Ok(_)) => {
-                ("--show", format!("the card of {name} shows no column that a question could use"))
+                ("--show", format!("the card of {name} shows no column that a query could use"))
             }
             Some(Err(_)) => ("--new", format!("the card of {name} cannot be read")),
             None => (
                 "--new",
-                format!("{name} has no card, so researchers can ask about none of its columns"),
+                format!("{name} has no card, so researchers cannot query its columns"),
             ),
         };
         let mut fix = format!("{} && {publish}", edit(&draft));
@@ -135,13 +135,13 @@ impl Examination<'_> {
         report.problem("steward", message, fix).about(dataset);
     }
 
-    /// Questions are expected of every node, and other operations where the rest of the policy counts on them.
+    /// Checks that the policy allows queries, and any other operation that its other settings rely on.
     pub(super) fn check_operations(&self, report: &mut Report) {
         let Some(policy) = self.policy else { return };
         let automatic = policy.approval.auto.as_ref().and_then(|auto| auto.operations.as_ref());
         for operation in Operation::ALL.into_iter().filter(|one| !policy.operations.contains(one)) {
             let consequence = if operation.answers() {
-                "no question or statistical analysis is answered"
+                "no query or statistical analysis is answered"
             } else if automatic.is_some_and(|all| all.contains(&operation)) {
                 "its entry in [approval.auto] has no effect"
             } else if !operation.compares_groups() && !policy.model_families.is_empty() {

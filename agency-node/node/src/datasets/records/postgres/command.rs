@@ -1,9 +1,9 @@
-//! Where a command ends within the text of a query, and where its order begins, by PostgreSQL's lexical rules.
+//! Finds the end of an SQL command and the start of its `ORDER BY`, by PostgreSQL's lexical rules.
 //!
-//! Knows texts, names and comments and no grammar:
+//! The scanner recognises strings, identifiers and comments, but no grammar:
 //! <https://www.postgresql.org/docs/current/sql-syntax-lexical.html>.
 
-/// A query without the semicolon that may end it and what stands behind that, so that it fits into parentheses.
+/// Strips a query's terminating semicolon and everything after it, so that it can be a subquery.
 pub(super) fn without_end(query: &str) -> &str {
     let mut at = 0;
     while let Some(rest) = query.get(at..).filter(|rest| !rest.is_empty()) {
@@ -36,7 +36,7 @@ pub(super) fn without_order(query: &str) -> &str {
     query.get(..end).unwrap_or(query)
 }
 
-/// Bytes of the comment, text or word that begins here, or of one character. What nothing closes goes on to the end.
+/// Returns the byte length of the leading comment, string, word or character. An unterminated token extends to the end.
 fn token(text: &str) -> usize {
     let until = |from: usize, end: &str| {
         let found = text.get(from..).and_then(|rest| rest.find(end));
@@ -46,7 +46,7 @@ fn token(text: &str) -> usize {
     match text.as_bytes() {
         [b'-', b'-', ..] => until(2, "\n"),
         [b'/', b'*', ..] => comment(text),
-        // A quotation mark within is written twice, and reads like the end and another beginning.
+        // An embedded quote is doubled, which scans as two adjacent strings.
         [b'\'', ..] => until(1, "'"),
         [b'"', ..] => until(1, "\""),
         [b'e' | b'E', b'\'', ..] => escaped(text),
@@ -58,7 +58,7 @@ fn token(text: &str) -> usize {
                 None => 1,
             }
         }
-        // A dollar within a name begins nothing.
+        // A dollar sign within an identifier does not start a string.
         _ => match text.find(|c: char| !is_word(c) && c != '$') {
             Some(0) => text.chars().next().map_or(1, char::len_utf8),
             Some(end) => end,
@@ -67,7 +67,7 @@ fn token(text: &str) -> usize {
     }
 }
 
-/// Bytes of a comment, in which others may be.
+/// Returns the byte length of a block comment, which may be nested.
 fn comment(text: &str) -> usize {
     let (mut depth, mut at) = (0usize, 0);
     while let Some(pair) = text.as_bytes().get(at..at + 2) {
@@ -87,7 +87,7 @@ fn comment(text: &str) -> usize {
     text.len()
 }
 
-/// Bytes of a text such as `E'it\'s'`.
+/// Returns the byte length of an escape string such as `E'it\'s'`.
 fn escaped(text: &str) -> usize {
     let mut bytes = text.bytes().enumerate().skip(2);
     while let Some((at, byte)) = bytes.next() {

@@ -1,4 +1,4 @@
-//! Where the database is, who asks, and what: a TOML file of the agency's. It holds no password.
+//! The agency's TOML file with a database's address, user and query. It contains no password.
 
 use std::path::{Path, PathBuf};
 
@@ -11,16 +11,16 @@ use zeroize::Zeroizing;
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// Host name or address; or `socket`.
+    /// The server's host name or address. Give either this or `socket`.
     pub host: Option<String>,
     /// Directory of the server's Unix socket.
     pub socket: Option<PathBuf>,
-    /// Port.
+    /// The server's port.
     #[serde(default = "port")]
     pub port: u16,
-    /// Database.
+    /// The database name.
     pub database: String,
-    /// A role that may read and nothing else.
+    /// The database role, which should have read-only access.
     pub user: String,
     /// A file with the password, relative to this file: of mode 0600, or 0440 from systemd or Kubernetes.
     pub password_file: Option<PathBuf>,
@@ -28,34 +28,36 @@ pub struct Config {
     pub password_env: Option<String>,
     /// Whether the connection is encrypted and the server checked; `off` for a socket if left out.
     pub tls: Option<Tls>,
-    /// Certificates of the database's authority, PEM, relative to this file; else the system's. Public ones are known.
+    /// Certificates of the database's authority, PEM, relative to this file; else the system's. Public authorities are
+    /// built in.
     pub ca: Option<PathBuf>,
     /// Certificate of this client, PEM, relative to this file, with its key.
     pub client_cert: Option<PathBuf>,
-    /// Its key.
+    /// The private key of the client certificate.
     pub client_key: Option<PathBuf>,
-    /// One SELECT. With `ORDER BY` where a job uses the first rows of a person.
+    /// A single SELECT statement. It needs `ORDER BY` if a job uses each person's first rows.
     pub query: String,
     /// Rows that are fetched at a time.
     #[serde(default = "fetch_rows")]
     pub fetch_rows: u32,
-    /// Longest that the database may work on one fetch, or on the sums of a question, seconds.
+    /// Maximum seconds that the database may spend on one fetch or on a query's sums.
     #[serde(default = "timeout")]
     pub statement_timeout_seconds: u32,
-    /// What the database does for a question; `rows` if left out.
+    /// How much of a researcher's query the database computes; `rows` if left out.
     pub questions: Option<Questions>,
 }
 
-/// What the database does for a question.
+/// How much of a researcher's query the database computes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Questions {
     /// Sends every row.
     Rows,
-    /// Groups and sums all rows. Others can tell from the time roughly how many groups there are, and so something about
-    /// which rows match.
+    /// Groups and sums all rows. The duration shows other parties roughly how many groups there are, and thus something
+    /// about which rows match.
     Sums,
-    /// Groups and sums the rows that may match, which indexes find. Others can tell from the time roughly how many these are.
+    /// Groups and sums only the candidate rows that indexes find. The duration shows other parties roughly how many
+    /// there are.
     Indexed,
 }
 
@@ -65,7 +67,7 @@ pub enum Questions {
 pub enum Tls {
     /// Encrypted; certificate and host name are checked.
     Verify,
-    /// Not at all; only through a socket or on this machine.
+    /// Unencrypted. Allowed only for a socket or a server on this machine.
     Off,
 }
 
@@ -87,7 +89,7 @@ impl Config {
     pub fn load(path: &Path) -> Result<Self, String> {
         let text = std::fs::read_to_string(path).map_err(|e| e.to_string())?;
         let mut config: Self = toml::from_str(&text).map_err(|e| {
-            // The parser shows the line; a password that somebody wrote there must not be shown.
+            // The parser's full message quotes the line, which might contain a password.
             format!("{}; the keys are those of deploy/config/postgres.toml", e.message())
         })?;
         let near = path.parent().unwrap_or(Path::new("."));
@@ -104,13 +106,13 @@ impl Config {
 
     fn check(&self) -> Result<(), String> {
         if self.host.is_some() == self.socket.is_some() {
-            return Err("either host or socket".into());
+            return Err("set either host or socket".into());
         }
         if self.password_file.is_some() && self.password_env.is_some() {
-            return Err("either password_file or password_env".into());
+            return Err("set either password_file or password_env".into());
         }
         if self.client_cert.is_some() != self.client_key.is_some() {
-            return Err("client_cert and client_key go together".into());
+            return Err("client_cert and client_key must be set together".into());
         }
         let local = self.host.as_deref().is_none_or(tributary_daemon::machine::is_this_machine);
         if self.tls() == Tls::Off && !local {
@@ -122,7 +124,7 @@ impl Config {
             return Err("query is empty".into());
         }
         if !(1..=100_000).contains(&self.fetch_rows) || self.statement_timeout_seconds == 0 {
-            return Err("fetch_rows is 1 to 100000, statement_timeout_seconds at least 1".into());
+            return Err("fetch_rows must be 1 to 100000, and statement_timeout_seconds at least 1".into());
         }
         Ok(())
     }
@@ -177,7 +179,7 @@ mod tests {
             (&sample.replace("tls = \"verify\"", "tls = \"off\""), "in the clear"),
             (&format!("{sample}\npassword_env = \"X\""), "either password_file"),
             (&format!("{sample}\nfetch_rows = 0"), "fetch_rows"),
-            (&format!("{sample}\nclient_cert = \"x\""), "go together"),
+            (&format!("{sample}\nclient_cert = \"x\""), "must be set together"),
         ] {
             let error = load(text).unwrap_err();
             assert!(error.contains(words), "{error}");

@@ -15,19 +15,19 @@ use super::config::{Config, Tls};
 use super::connection_errors::shown;
 use super::types::Type;
 
-/// Longest that connecting may take.
+/// The connection timeout.
 const CONNECT: Duration = Duration::from_secs(20);
 
 /// Settings without a value from the environment.
 static PLAIN: OnceLock<PgConnectOptions> = OnceLock::new();
 
-/// Variables whose values sqlx takes for settings and has no way to take back.
+/// Environment variables that sqlx turns into settings that cannot be unset.
 const LASTING: [&str; 4] = ["PGOPTIONS", "PGSSLROOTCERT", "PGSSLCERT", "PGSSLKEY"];
 
-/// Lets no variable of the environment say what is read: approvals hang on the registered file alone. The variables
-/// stay as they are, for other programs that this one starts.
+/// Prevents environment variables from affecting what is read, because approvals are bound only to the registered file.
+/// The variables are restored for child processes.
 ///
-/// A program calls it before anything else, while it has one thread.
+/// Call this first, while the program has only one thread.
 #[expect(unsafe_code, reason = "sqlx reads the environment, and has no other way to make settings")]
 pub fn forget_environment() {
     let found = LASTING.map(|name| (name, std::env::var_os(name)));
@@ -39,13 +39,13 @@ pub fn forget_environment() {
     found.for_each(|(name, value)| unsafe { std::env::set_var(name, value) });
 }
 
-/// Connects, begins a transaction that reads, and makes a cursor `records` of the query, of which nothing runs yet.
-/// Returns the names and types of its columns, too.
+/// Connects, starts a read-only transaction, and declares the cursor `records` for the query without executing it. Also
+/// returns the column names and types.
 pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, Type)>), String> {
     let options = options(config)?;
     let connecting = tokio::time::timeout(CONNECT, options.connect()).await;
     let connection = connecting.map_err(|_| {
-        "PostgreSQL: connecting took longer than 20 s: the server, or a pool before it, is busy or out of reach"
+        "PostgreSQL: connecting took longer than 20 s: the server, or its connection pooler, is busy or unreachable"
             .to_owned()
     })?;
     let mut connection = connection.map_err(|e| {
@@ -53,7 +53,7 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, 
         let of_password =
             e.as_database_error().is_some_and(|e| e.code().as_deref() == Some("28P01"));
         let hint = match unnamed && of_password {
-            true => ". The file names no password: password_file or password_env does",
+            true => ". The file names no password: set password_file or password_env",
             false => "",
         };
         shown("connecting", &e) + hint
@@ -67,11 +67,11 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, 
     let begun = sqlx::raw_sql(AssertSqlSafe(begin)).execute(&mut connection).await;
     begun.map_err(|e| shown("beginning to read", &e))?;
     let query = config.query.trim().trim_end_matches(';');
-    // Prepared, if without a name, and so one command: a second one behind a semicolon is refused.
+    // An unnamed prepared statement allows only one command, so a second one after a semicolon is rejected.
     let declare = format!("DECLARE records NO SCROLL CURSOR FOR {query}");
     let declared = sqlx::query(AssertSqlSafe(declare)).persistent(false).execute(&mut connection);
     declared.await.map_err(|e| shown("the query", &e))?;
-    // One row without a value, whatever the query finds: nothing of it has to run.
+    // This returns one row of NULLs without executing the query.
     let columns = format!(
         "SELECT q.* FROM (SELECT 1) AS one LEFT JOIN ({}\n) AS q ON false",
         without_end(query)
@@ -84,7 +84,7 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, 
     Ok((connection, columns.collect()))
 }
 
-/// What the file says, and nothing else.
+/// Builds the connection options from the file alone.
 fn options(config: &Config) -> Result<PgConnectOptions, String> {
     let options = PLAIN.get_or_init(PgConnectOptions::new_without_pgpass).clone();
     let mut options = options

@@ -1,8 +1,8 @@
-//! Errors of a connection in words that hold no cell.
+//! Formats database errors without revealing cell values.
 
 use tributary_daemon::tls_trust;
 
-/// An error in words that hold no cell: what a database says about a value may repeat it.
+/// Formats an error without cell values, which the database's own message may quote.
 pub(super) fn shown(what: &str, error: &sqlx::Error) -> String {
     let Some(database) = error.as_database_error() else {
         let problem = tls_trust::explain(error, "ca").unwrap_or_else(|| error.to_string());
@@ -15,6 +15,6 @@ pub(super) fn shown(what: &str, error: &sqlx::Error) -> String {
         Some(class) if harmless.contains(&class) => {
             format!("PostgreSQL: {what}: {} (SQLSTATE {code})", database.message())
         }
-        _ => format!("PostgreSQL: {what}: SQLSTATE {code}; the database's log says more"),
+        _ => format!("PostgreSQL: {what}: SQLSTATE {code}; see the database's log for details"),
     }
 }

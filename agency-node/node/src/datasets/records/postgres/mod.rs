@@ -1,9 +1,9 @@
-//! A query of a PostgreSQL database as a table: read only, through a cursor, some thousand rows in
-//! memory. For a question the database may group and sum them (`questions.rs`).
+//! A PostgreSQL query as a read-only table, streamed through a cursor with a few thousand rows in memory. For a
+//! researcher's query, the database may group and sum the rows (`query_pushdown.rs`).
 //!
-//! The query is the agency's own and is in a file beside the password's; no job can change it, so
-//! what it fails over is not an answer to anybody. A thread of its own drives the connection, because
-//! tables are read where nothing may wait for a network.
+//! The SQL text is the agency's own and is stored in a file beside the password file. No job can change it, so its
+//! failures cannot be used to probe the data. A dedicated thread drives the connection, because tables are read from
+//! code that cannot await network I/O.
 
 mod command;
 mod config;
@@ -31,19 +31,19 @@ use self::reader::{Ask, Failure};
 use self::snapshot::Fetched;
 use self::types::Type;
 
-/// What people call such a source.
+/// The user-facing name of this kind of source.
 const NAME: &str = "postgres";
 
-/// Batches of rows that wait to be used.
+/// Maximum number of buffered row batches.
 const WAITING: usize = 2;
 
-/// The result of a query. It is begun when columns are chosen, and needs one connection to the last row.
+/// The rows of a query. It starts when columns are selected, and holds one connection until the last row.
 pub struct Query {
     names: Vec<String>,
     types: Vec<Type>,
     asks: SyncSender<Ask>,
     batches: Receiver<Result<Vec<Row>, Failure>>,
-    /// Whether what was asked last has failed by itself.
+    /// Whether the last statement failed while the connection stayed usable.
     has_given_up: bool,
     batch: std::vec::IntoIter<Row>,
 }
@@ -69,7 +69,7 @@ impl Query {
         Ok(Self { names, types, asks, batches, has_given_up: false, batch: Vec::new().into_iter() })
     }
 
-    /// Says which rows come next.
+    /// Requests the next set of rows from the reader thread.
     fn ask(&mut self, ask: Ask) -> Result<(), DataError> {
         self.has_given_up = false;
         self.asks.try_send(ask).map_err(|_| DataError::Database(ENDED.into()))
@@ -91,7 +91,7 @@ impl Table for Query {
                 return Ok(true);
             }
             match self.batches.recv() {
-                // The reader says that it is through with an empty batch.
+                // An empty batch marks the end.
                 Ok(Ok(rows)) if rows.is_empty() => return Ok(false),
                 Ok(Ok(rows)) => self.batch = rows.into_iter(),
                 Ok(Err(Failure { text, is_given_up })) => {

@@ -1,4 +1,4 @@
-//! PostgreSQL at work on a question: one connection and one snapshot for all that it is asked.
+//! Pushes a researcher's query down to PostgreSQL, using one connection and one snapshot for all its statements.
 
 use tributary_data::DataError;
 use tributary_data::query::pushdown::{CellType, Database, Selection, Wanted};
@@ -11,10 +11,10 @@ use super::reader::Ask;
 use super::statement::Source;
 use super::types::Type;
 
-/// Most values of a column that are looked up, each by one descent of an index.
+/// Maximum number of a column's distinct values to look up, each with one index descent.
 const VALUES: usize = 10_000;
 
-/// Longest of them, bytes.
+/// Maximum length of such a value, in bytes.
 const LONGEST: usize = 256;
 
 /// Steps of a plan that do not read a whole table to find a first row.
@@ -32,7 +32,7 @@ const STEPS: [&str; 11] = [
     "CTE Scan",
 ];
 
-/// An open query that is asked about its rows.
+/// An open connection that runs pushdown statements over the agency's query.
 pub(super) struct Asked {
     query: Query,
     /// The agency's query as one command.
@@ -45,7 +45,7 @@ impl Asked {
         let text = without_end(config.query.trim()).to_owned();
         let selects = config.questions == Some(Questions::Indexed);
         let mut asked = Self { query: Query::connect(config)?, text, selects };
-        // In other encodings a cell may have no UTF-8: an error would tell whether its row matches.
+        // In other encodings a cell may not convert to UTF-8, and the error would reveal that its row matched.
         let converts = "SELECT current_setting('server_encoding') IN ('UTF8', 'LATIN1')";
         asked.selects = selects && asked.holds(converts.to_owned())?;
         Ok(asked)
@@ -55,7 +55,7 @@ impl Asked {
         Source { query: &self.text, types: &self.query.types }
     }
 
-    /// The first cell of each row of a statement; `None` if the database gives it up.
+    /// Returns the first cell of each row of a statement, or `None` if the statement fails recoverably.
     fn texts(&mut self, statement: String) -> Result<Option<Vec<String>>, DataError> {
         self.query.ask(Ask::Statement(statement))?;
         let (mut row, mut texts) = (Row::default(), Vec::new());
@@ -142,7 +142,7 @@ impl Database for Asked {
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
         self.query.next(row).inspect_err(|error| {
             if self.query.has_given_up {
-                tracing::warn!("{error}; all rows are read for this question instead");
+                tracing::warn!("{error}; all rows are read for this query instead");
             }
         })
     }

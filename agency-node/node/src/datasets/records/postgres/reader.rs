@@ -1,4 +1,4 @@
-//! The thread that drives the connection: fetches until the end, or until nobody wants more.
+//! The thread that drives the connection. It fetches rows until the end, or until the receiver is dropped.
 
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::{Duration, Instant};
@@ -13,38 +13,38 @@ use super::connection::open;
 use super::connection_errors::shown;
 use super::types::Type;
 
-/// Longest that a goodbye may take.
+/// Timeout for rolling back and closing.
 const CLOSE: Duration = Duration::from_secs(5);
 
-/// Cells from which a batch is passed on, where a question decides how many a row has.
+/// Number of cells at which a batch is sent, if a researcher's query determines the row width.
 const CELLS: usize = 1 << 18;
 
-/// The planner takes a class of numbers for as many groups as there are numbers, and would sort all rows. Compiling a
-/// thousand sums takes longer than they do, and no time limit ends it.
+/// Planner settings. The planner estimates one group per distinct number instead of per bucket, and would sort all
+/// rows. JIT-compiling a thousand sums takes longer than computing them, and no timeout interrupts it.
 const PLANNING: &str = "SAVEPOINT asked; SET LOCAL enable_sort = off; SET LOCAL jit = off";
 
 type Columns = SyncSender<Result<Vec<(String, Type)>, String>>;
 type Batches = SyncSender<Result<Vec<Row>, Failure>>;
 
-/// Which rows are wanted.
+/// A request for rows.
 pub(super) enum Ask {
-    /// These columns of the query, and nothing afterwards.
+    /// These columns of the query. This is the last request.
     Columns(Vec<usize>),
-    /// Those of a statement, through a cursor: the time limit is that of each fetch. Nothing afterwards.
+    /// A statement's rows through a cursor, with the timeout applied to each fetch. This is the last request.
     Cursor(String),
-    /// Those of a statement, which may have parallel workers as no cursor has.
+    /// A statement's rows without a cursor, which allows parallel workers.
     Statement(String),
 }
 
-/// Why there are no more rows.
+/// A failure to read rows.
 pub(super) struct Failure {
     pub(super) text: String,
-    /// The statement has failed or taken too long. Nobody has cancelled it, and the database is still there.
+    /// Whether the statement failed or timed out, without being cancelled and with the connection intact.
     pub(super) is_given_up: bool,
 }
 
-/// Connects, says which columns there are, and sends the rows of what it is asked. An empty batch ends each. Whoever has
-/// read enough drops the receiver.
+/// Connects, reports the columns, and sends the rows of each request followed by an empty batch. The consumer stops
+/// early by dropping the receiver.
 pub(super) fn run(config: &Config, columns: &Columns, asks: &Receiver<Ask>, rows: &Batches) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = match runtime {
@@ -76,7 +76,7 @@ pub(super) fn run(config: &Config, columns: &Columns, asks: &Receiver<Ask>, rows
             Err(_) => break None,
         }
     };
-    // Before the last word, as the next reader may need the only connection of a pool.
+    // Disconnect before the final batch, because the next reader may need a pool's only connection.
     runtime.block_on(leave(reader.connection));
     if let Some(done) = last {
         _ = rows.send(done.map(|()| Vec::new()));
@@ -111,7 +111,8 @@ impl Reader<'_> {
             .map_err(|failure| Failure { is_given_up: failure.is_given_up && back, ..failure })
     }
 
-    /// Runs commands and passes their rows on, with these columns or all; whether there were any, and they are wanted.
+    /// Runs commands and forwards their rows, with the given columns or all. Returns whether there were rows and the
+    /// receiver still exists.
     async fn send(
         &mut self,
         commands: String,
@@ -124,7 +125,7 @@ impl Reader<'_> {
         // The simple protocol: every value comes as text, whatever its type.
         let mut fetched = sqlx::raw_sql(AssertSqlSafe(commands)).fetch(&mut self.connection);
         while let Some(row) = fetched.next().await {
-            // Only with a further row in hand: the time limit of a fetch does not run while its batch waits.
+            // Flush only once a further row has arrived, so that a fetch's timeout does not run while its batch waits.
             let held = batch.len() * batch.first().map_or(0, Row::len);
             let is_full = batch.len() >= self.config.fetch_rows as usize
                 || (places.is_none() && held >= CELLS);
@@ -141,7 +142,7 @@ impl Reader<'_> {
 impl Failure {
     fn of(error: &sqlx::Error, is_late: bool) -> Self {
         let code = error.as_database_error().and_then(|error| error.code());
-        // Class 08 is the connection's. Class 57 is an operator's doing, or that of the time limit.
+        // Class 08 is a connection error. Class 57 is an operator's intervention or the timeout.
         let is_given_up = code.is_some_and(|code| match code.get(..2) {
             Some("08") => false,
             Some("57") => is_late && code == "57014",
@@ -151,7 +152,7 @@ impl Failure {
     }
 }
 
-/// Ends transaction and connection in order, so that a pool can go on with the server's.
+/// Rolls back and closes cleanly, so that a pool can reuse the server connection.
 async fn leave(mut connection: PgConnection) {
     let leaving = async {
         _ = sqlx::raw_sql("ROLLBACK").execute(&mut connection).await;

@@ -1,7 +1,7 @@
-//! All rows of a query, fetched once for whoever reads them more than once.
+//! A snapshot of a query's rows, for callers that read them more than once.
 //!
-//! They lie in a temporary file without a name, encrypted with a key that is in memory alone: nobody else can read
-//! them, and nothing is left of them when the last reader or the process is gone.
+//! The rows are stored in an unnamed temporary file, encrypted with a key that exists only in memory. No other process
+//! can read them, and nothing remains after the last reader or the process ends.
 
 use std::fmt;
 use std::fs::File;
@@ -18,9 +18,9 @@ use zeroize::Zeroizing;
 use super::reader::Ask;
 use super::{NAME, Query};
 
-/// Bytes of rows from which a chunk is written.
+/// Buffer size in bytes at which a chunk is written.
 const CHUNK: usize = 1 << 20;
-/// Stands for a cell without a value in the place of its length, which PostgreSQL limits to a quarter of that.
+/// The length that marks a NULL cell. PostgreSQL limits real lengths to a quarter of it.
 const NULL: u32 = u32::MAX;
 
 /// A query's rows, to be read any number of times.
@@ -30,7 +30,7 @@ pub struct Fetched(Arc<Snapshot>);
 /// A query's rows.
 struct Snapshot {
     names: Vec<String>,
-    /// Where the chunks are: each is bytes, rows, nonce and then the rows' cells, one after the other.
+    /// The chunks, each stored as its byte length, row count, nonce and encrypted cells.
     file: Mutex<File>,
     bytes: u64,
     key: RandomizedNonceKey,
@@ -63,7 +63,7 @@ impl Fetched {
             for at in 0..width {
                 let text = row.whole_text(at);
                 let length = u32::try_from(text.len()).unwrap_or(NULL);
-                // An empty text and none are the same cell.
+                // An empty text is treated as NULL.
                 chunk.extend(if length == 0 { NULL } else { length }.to_le_bytes());
                 chunk.extend(text);
             }
@@ -111,7 +111,7 @@ impl Snapshot {
         Ok(())
     }
 
-    /// The chunk at a place of the file, how many rows it has, and where the next one is.
+    /// Decrypts the chunk at an offset, and returns its row count and the next offset.
     fn read(&self, at: u64, chunk: &mut Vec<u8>) -> io::Result<(u64, u64)> {
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut length, mut rows, mut nonce) = ([0; 8], [0; 8], [0; NONCE_LEN]);
@@ -123,7 +123,7 @@ impl Snapshot {
         chunk.clear();
         (&mut *file).take(length).read_to_end(chunk)?;
         let opened = self.key.open_in_place(Nonce::from(&nonce), Aad::empty(), chunk);
-        let plain = opened.map_err(|_| io::Error::other("somebody has changed it"))?.len();
+        let plain = opened.map_err(|_| io::Error::other("it has been modified"))?.len();
         chunk.truncate(plain);
         Ok((u64::from_le_bytes(rows), at + 8 + 8 + NONCE_LEN as u64 + length))
     }
@@ -186,8 +186,8 @@ impl Table for Rows {
 
 fn no_room(error: &io::Error) -> DataError {
     DataError::Database(format!(
-        "the query's rows are kept aside in {} meanwhile, and that fails: {error}. The variable TMPDIR names another \
-         folder for temporary files",
+        "cannot store the query's rows temporarily in {}: {error}. The variable TMPDIR names another folder for \
+         temporary files",
         std::env::temp_dir().display()
     ))
 }

@@ -1,8 +1,9 @@
-//! What PostgreSQL is asked for a question, as SQL around the agency's query.
+//! Generates the SQL for a researcher's query, wrapped around the agency's own query.
 //!
-//! Nothing of a question gets here but numbers, and columns go by their places: `c0`, `c1`. No cell can make a statement fail:
-//! PostgreSQL has errors where IEEE 754 overflows or underflows, so numbers are clamped before anything is worked out. The
-//! steps are those of the node, in its order and in `float8`, and so are the bits.
+//! Only numbers from the researcher's query reach this module, and columns are named by position: `c0`, `c1`. No cell
+//! may make a statement fail. PostgreSQL raises errors where IEEE 754 overflows or underflows, so numbers are clamped
+//! before any arithmetic. The operations match the node's, in the same order and in `float8`, so the results are
+//! bit-identical.
 
 use tributary_data::query::pushdown::{Classes, FINE, Factor, Periods, Selection, Wanted};
 use tributary_job::query::TimeUnit;
@@ -27,7 +28,7 @@ impl Source<'_> {
                 return format!("SELECT {cells} FROM {} WHERE {condition}", self.named(self.query));
             }
         };
-        // Named once, since products repeat them. The planner puts them in.
+        // Name each number once, since products repeat them. The planner inlines them.
         let mut numbers = vec!["*".to_owned()];
         let (mut keys, mut shown) = (Vec::new(), Vec::new());
         for (at, classes) in columns {
@@ -73,13 +74,14 @@ impl Source<'_> {
         self.types.get(column).copied().unwrap_or(Type::Other(0))
     }
 
-    /// The cell that stands for a group, of what the rows are grouped by: `key` takes each such thing, and names it.
+    /// Returns the expression for a group's representative cell. `key` registers each grouping expression and returns
+    /// its alias.
     fn class(&self, at: usize, classes: &Classes, key: &mut dyn FnMut(String) -> String) -> String {
         let (cell, of) = (format!("c{at}"), self.type_of(at));
         match classes {
             Classes::Texts => key(of.by_text(&cell)),
             Classes::Numbers { cuts, apart } => {
-                // NaN is the largest number there.
+                // PostgreSQL sorts NaN above all numbers.
                 let cuts = list(cuts.iter().map(|cut| format!("{cut:e}")));
                 let cuts = format!("('{{-Infinity, {cuts}, Infinity, NaN}}'::float8[])");
                 let cut = format!("{cuts}[{}]", key(format!("width_bucket(x{at}, {cuts})")));
@@ -99,7 +101,7 @@ impl Source<'_> {
                 let array = |seconds: &mut dyn Iterator<Item = i64>| {
                     format!("('{{{}}}'::{clock}[])", list(seconds.map(moment)))
                 };
-                // The node's own table of the zone, and not the database's. The session's clock is UTC.
+                // Use the node's time zone table, not the database's. The session's time zone is UTC.
                 let mut wall = format!("{cell}::{clock}");
                 if !offsets.is_empty() {
                     let changes = array(&mut offsets.iter().map(|(from, _)| *from));
@@ -124,7 +126,7 @@ impl Source<'_> {
         }
     }
 
-    /// Bare columns beside constants of their own types, as indexes need them.
+    /// Builds a condition that compares bare columns with constants of their own types, so that indexes apply.
     fn condition(&self, selection: &Selection) -> String {
         let joined = |parts: Vec<String>, word: &str, of_none: &str| match parts.len() {
             0 => of_none.to_owned(),
@@ -143,7 +145,7 @@ impl Source<'_> {
             }
             Selection::Numbers(at, low, high) => {
                 let of = self.type_of(*at);
-                // Numbers of every type are alike on both sides of zero.
+                // Every numeric type is symmetric around zero.
                 let high =
                     of.at_most(-high).map(|bound| format!("c{at} <= {}", of.constant(-bound)));
                 range([
@@ -167,14 +169,15 @@ fn sum(factors: &[Factor]) -> String {
     format!("sum(ceil({product} * {} - {})::int8)", float(FINE as f64), float(0.5))
 }
 
-/// A number from its bounds to [-1, 1]. `least` and `greatest` also make numbers of NULL and NaN.
+/// Scales a number from its bounds to `[-1, 1]`. `least` and `greatest` also turn NULL and NaN into numbers.
 fn scaled(Factor { column, middle, half, .. }: &Factor) -> String {
     let clamped =
         |of: String, most: f64| format!("least(greatest({of}, {}), {})", float(-most), float(most));
     let far = clamped(format!("x{column}"), 4.0 * Factor::LARGEST);
     let distance = format!("({far} - {})", float(*middle));
     let scaled = clamped(format!("{distance} / {}", float(*half)), 1.0);
-    // What is less adds 0 to every sum, and its square may underflow. It takes a middle near 0 to be so near to it.
+    // A smaller distance adds 0 to every sum, and its square may underflow. It can occur only if the midpoint is
+    // near 0.
     let least = half * 1e-30;
     match middle.abs() < least {
         true => format!("CASE WHEN abs({distance}) < {} THEN 0 ELSE {scaled} END", float(least)),

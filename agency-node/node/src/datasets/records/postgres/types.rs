@@ -1,12 +1,13 @@
-//! PostgreSQL's types as questions need them, and constants in SQL.
+//! PostgreSQL's types and SQL constants, for query pushdown.
 //!
-//! The node reads every cell from its text. What stands here for a type gives in the database what that text gives here.
+//! The node parses every cell from its text. The expressions here give the same value in the database as that text
+//! gives at the node.
 
 use tributary_data::query::pushdown::CellType;
 use tributary_value::calendar::Moment;
 use tributary_value::number::EXACT;
 
-/// The type of a column; of a domain the one below it.
+/// The type of a column. For a domain, this is its base type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Type {
     Integer,
@@ -25,7 +26,7 @@ pub(super) enum Type {
 }
 
 impl Type {
-    /// By the OIDs of `pg_type.dat`, which never change.
+    /// Converts an OID of `pg_type.dat`. These never change.
     pub(super) fn of(oid: u32) -> Self {
         match oid {
             20 | 21 | 23 => Self::Integer,
@@ -51,7 +52,8 @@ impl Type {
         }
     }
 
-    /// What is equal where the texts of cells are, and has that text: 1.0 equals 1.00, and `a` may equal `A`.
+    /// Returns an expression that compares as the cell's text does. Ordinary equality differs: 1.0 equals 1.00, and `a`
+    /// may equal `A`.
     pub(super) fn by_text(self, cell: &str) -> String {
         match self {
             Self::Integer | Self::Date | Self::Timestamp | Self::Instant | Self::Plain => {
@@ -83,7 +85,7 @@ impl Type {
         }
     }
 
-    /// A bound that no cell is below whose text is read as `low` or more; `None` if the type has none.
+    /// Returns a lower bound for all cells whose text is read as `low` or more, or `None` if the type has none.
     pub(super) fn at_most(self, low: f64) -> Option<f64> {
         match self {
             Self::Integer => (low > -EXACT).then(|| low.ceil().min(EXACT - 1.0)),
@@ -100,7 +102,7 @@ impl Type {
         }
     }
 
-    /// The type of moments that its cells are compared with.
+    /// Returns the timestamp type with which the column's cells are compared.
     pub(super) fn clock(self) -> &'static str {
         if self == Self::Instant { "timestamptz" } else { "timestamp" }
     }
@@ -111,7 +113,7 @@ pub(super) fn float(number: f64) -> String {
     format!("'{number:e}'::float8")
 }
 
-/// Seconds since 1970 as the text of a moment.
+/// Formats Unix seconds as a timestamp.
 pub(super) fn moment(seconds: i64) -> String {
     Moment::of_seconds(seconds).to_string()
 }

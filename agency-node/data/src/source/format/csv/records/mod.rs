@@ -1,7 +1,7 @@
-//! The records of a CSV file, one after the other.
+//! Splits a CSV file into records.
 //!
-//! Whether a text in quotation marks may go over several lines is a property of the file, and no record's to say: see
-//! [`super::quoting`] and [`super::texts`]. A mark that nothing closes costs its own row.
+//! Whether quoted cells may span lines is a property of the file, which no single record can change: see
+//! [`super::quoting`] and [`super::texts`]. An unclosed quotation mark invalidates only its own row.
 
 mod standard;
 
@@ -15,52 +15,52 @@ use super::record::Record;
 use super::simple::Form;
 use super::texts::{Look, TextRule};
 
-/// Longest text in quotation marks that goes over several lines.
+/// Maximum size in bytes of a multi-line quoted cell.
 const LONGEST_TEXT: usize = 16 << 20;
 
-/// How a record was found.
+/// The outcome of parsing a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RecordStatus {
-    /// Whole.
+    /// The record is complete.
     Whole,
-    /// A quotation mark opens a text that none closes: the record is its first line.
+    /// A quoted cell is never closed. The record consists of its first line only.
     Unclosed,
-    /// It has no text in quotation marks, in a file whose rows are told by theirs.
+    /// The record has no quoted cell, although the file's rule requires one.
     Unquoted,
 }
 
-/// Whether texts go over several lines.
+/// The treatment of quoted cells that span lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Texts {
-    /// As the standard has it, over so many lines at most. For whoever owns the file, to find out what it is.
+    /// RFC 4180 with at most this many lines. The file's owner uses this mode to detect the dialect.
     Any(u64),
-    /// They end with their line.
+    /// Every cell ends with its line.
     OfOneLine,
-    /// They may, by this rule.
+    /// Cells may span lines under this rule.
     By(TextRule),
-    /// They may, as RFC 4180 defines it, with this escape for quotation marks.
+    /// Cells may span lines as in RFC 4180, with this escape style for quotation marks.
     Standard(Escape),
 }
 
 /// Reads records.
 pub(crate) struct Records<R> {
     lines: Lines<R>,
-    /// What separates cells.
+    /// The cell delimiter.
     pub(crate) delimiter: u8,
-    /// Cells of the header; 0 while it is read.
+    /// Number of cells in the header, or 0 while the header is being read.
     width: usize,
-    /// Whether texts may go over several lines.
+    /// The treatment of multi-line cells.
     pub(super) texts: Texts,
-    /// Whether one did.
+    /// Whether a multi-line cell has occurred.
     pub(crate) seen_multiline: bool,
-    /// What the records say about their texts.
+    /// Evidence for choosing a multi-line rule.
     pub(super) evidence: Evidence,
     /// How the records use quotation marks.
     pub(super) quotes: QuoteEvidence,
 }
 
-/// Whether a text whose lines are all rows is no text: a mark is missing, or is one too many. Sentences often have one
-/// comma, and lists a few lines.
+/// Returns whether this many row-like lines in one quoted cell indicate a stray or missing quotation mark. The
+/// thresholds allow for sentences with one comma and for short lists.
 fn is_table(rows: u64, width: usize) -> bool {
     match width {
         0 | 1 => false,
@@ -73,7 +73,7 @@ impl<R: Read> Records<R> {
     /// Reads the first bytes.
     ///
     /// # Errors
-    /// From the source.
+    /// If reading the source fails.
     pub(crate) fn new(source: R, delimiter: u8) -> io::Result<Self> {
         Ok(Self {
             lines: Lines::new(source)?,
@@ -86,27 +86,27 @@ impl<R: Read> Records<R> {
         })
     }
 
-    /// Goes on with rows so many cells wide, whose texts are so, and forgets what it has seen of the header.
+    /// Switches from the header to rows of `width` cells, and discards the evidence from the header.
     pub(super) fn start(&mut self, width: usize, texts: Texts) {
         (self.width, self.texts) = (width, texts);
         (self.seen_multiline, self.evidence) = (false, Evidence::default());
         self.quotes = QuoteEvidence::default();
     }
 
-    /// What is in memory from the next record on.
+    /// Returns the buffered bytes from the next record on.
     pub(crate) fn ahead(&self) -> &[u8] {
         self.lines.ahead()
     }
 
-    /// The lines that are in memory, without their ends.
+    /// Iterates over the buffered lines, without their terminators.
     pub(crate) fn lines_ahead(&self) -> impl Iterator<Item = &[u8]> {
         self.lines.all_ahead()
     }
 
-    /// Brings so many lines into memory, as far as the source and the limit on a text allow.
+    /// Buffers up to `count` lines, within the size limit of a quoted cell.
     ///
     /// # Errors
-    /// From the source.
+    /// If reading the source fails.
     pub(super) fn load_lines(&mut self, count: usize) -> io::Result<()> {
         let mut start = 0;
         for _ in 0..count {
@@ -123,17 +123,18 @@ impl<R: Read> Records<R> {
         self.lines.number()
     }
 
-    /// Leaves a line out.
+    /// Skips a line.
     ///
     /// # Errors
-    /// From the source.
+    /// If reading the source fails.
     pub(crate) fn skip_line(&mut self) -> io::Result<()> {
         let end = self.lines.end(0)?;
         self.lines.consume(behind(end));
         Ok(())
     }
 
-    /// How rows are written that need no closer look; `None` where every record is evidence of what the file is.
+    /// Returns the row format for the fast path, or `None` if it cannot be used, as when every record is needed for
+    /// dialect detection.
     pub(super) fn simple_form(&self) -> Option<Form> {
         let quoted = match self.texts {
             Texts::Any(_) => return None,
@@ -145,7 +146,7 @@ impl<R: Read> Records<R> {
         is_usual.then_some(Form { delimiter, line_end, width, quoted })
     }
 
-    /// Goes on behind whole lines of so many bytes, which somebody else has read.
+    /// Advances past `bytes` bytes of whole lines that the fast path has read.
     pub(super) fn consume(&mut self, bytes: usize) {
         self.lines.consume(bytes);
     }
@@ -153,7 +154,7 @@ impl<R: Read> Records<R> {
     /// Reads the next record; `None` at the end.
     ///
     /// # Errors
-    /// From the source.
+    /// If reading the source fails.
     pub(crate) fn next(&mut self, record: &mut Record) -> io::Result<Option<RecordStatus>> {
         record.clear();
         if self.lines.is_over()? {
@@ -186,14 +187,14 @@ impl<R: Read> Records<R> {
         Ok(Some(status))
     }
 
-    /// Takes a line as it is written, up to `end` or the end of the source.
+    /// Reads a line without interpreting quotation marks, up to `end` or the end of the source.
     fn plain(&mut self, end: Option<usize>, record: &mut Record) {
         record.add_plain(self.lines.from(0, end), self.delimiter);
         self.lines.consume(behind(end));
     }
 
-    /// Reads a record whose first line ends at `end` and has quotation marks, and says where the next one begins; or else
-    /// why it is none: by the rule of its file, or because its last text does not end as one does.
+    /// Reads a record whose first line has quotation marks and ends at `end`. Returns the start of the next record, or
+    /// the status if the file's rule rejects the record or its last quoted cell is not properly closed.
     fn quoted(
         &mut self,
         end: Option<usize>,
@@ -228,7 +229,7 @@ impl<R: Read> Records<R> {
         if found.is_some() || escape == Escape::Backslash || !matches!(self.texts, Texts::Any(_)) {
             return Ok(found.ok_or(RecordStatus::Unclosed));
         }
-        // The first line may have no mark that shows how they are written.
+        // The first line may not reveal the escape style, so retry with backslashes.
         record.clear();
         let escape = Escape::Backslash;
         let first = go_on(self.lines.from(0, Some(end)), self.delimiter, escape, None, record);
@@ -238,8 +239,8 @@ impl<R: Read> Records<R> {
         Ok(found.ok_or(RecordStatus::Unclosed))
     }
 
-    /// Reads on in a record whose first line leaves a text open and ends at `end`; says where the next record begins.
-    /// `None` if the text does not end as one does.
+    /// Continues a record whose first line ends at `end` inside a quoted cell. Returns the start of the next record, or
+    /// `None` if the cell is not properly closed.
     fn text(
         &mut self,
         end: usize,
@@ -275,7 +276,7 @@ impl<R: Read> Records<R> {
             if is_over {
                 return Ok(None);
             }
-            // The line's end as it is written belongs to the text.
+            // The original line terminator is part of the cell.
             let behind = self.lines.from(0, Some(last)).len();
             record.add(self.ahead().get(behind..=last).unwrap_or_default());
             let found = go_on(line, delimiter, escape, open, record);
@@ -297,7 +298,7 @@ impl<R: Read> Records<R> {
     }
 }
 
-/// The place behind a line that ends here, or with the source.
+/// Returns the offset after a line that ends at `end`, or at the end of the source.
 fn behind(end: Option<usize>) -> usize {
     end.map_or(usize::MAX, |end| end + 1)
 }
@@ -337,7 +338,7 @@ mod tests {
 
     #[test]
     fn a_mark_that_nothing_closes_costs_its_own_row() {
-        // Between two such marks no row is lost either, and nothing within a text becomes a row.
+        // No row between two stray quotes is lost, and no part of a quoted text becomes a row.
         let rows = read("a,1\n\"b,2\nc,3\n5\",4\n\"d\",5\n", Texts::OfOneLine);
         assert_eq!(rows.iter().filter(|row| row.1 == RecordStatus::Whole).count(), 4);
         assert_eq!(cells("\"a\nx,1\nx,1\"\nb,2\n").len(), 2);

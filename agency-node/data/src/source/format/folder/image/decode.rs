@@ -10,25 +10,25 @@ use zune_jpeg::zune_core::options::DecoderOptions;
 
 use super::Pixels;
 
-/// Widest and highest image that is decoded, pixels.
+/// Maximum width and height of an image in pixels.
 const MAX_SIDE: usize = 20_000;
 
-/// Most memory that decoding an image may take, bytes.
+/// Maximum memory for decoding an image, in bytes.
 const MAX_MEMORY: usize = 512 << 20;
 
-/// What PNG and JPEG files begin with.
+/// The signatures of PNG and JPEG files.
 const PNG: &[u8] = b"\x89PNG\r\n\x1a\n";
 const JPEG: &[u8] = b"\xff\xd8\xff";
 
-/// Why a file is not an image here.
+/// The messages for files that cannot be decoded.
 const OTHER: &str = "is neither PNG nor JPEG";
 const LARGE: &str = "is larger than 20,000 by 20,000 pixels, or than 512 MiB in memory";
-const BROKEN: &str = "is damaged or cut short, or a rare kind of PNG or JPEG";
+const BROKEN: &str = "is damaged or truncated, or an unsupported kind of PNG or JPEG";
 
-/// The pixels of an image.
+/// Decodes a PNG or JPEG image.
 ///
 /// # Errors
-/// Why there are none: `is ...`.
+/// The problem, as a phrase that follows the file name: `is ...`.
 pub(super) fn decode(bytes: &[u8]) -> Result<Pixels, &'static str> {
     match bytes {
         [] => Err("is empty"),
@@ -78,7 +78,7 @@ fn png(bytes: &[u8]) -> Result<Pixels, &'static str> {
 }
 
 fn jpeg(bytes: &[u8]) -> Result<Pixels, &'static str> {
-    // The format's own limit: what is too large for us is said below.
+    // Use the format's own limit here, so that the size check below reports an oversized image.
     let most = usize::from(u16::MAX);
     let options = DecoderOptions::default().set_strict_mode(false);
     let options = options.set_max_width(most).set_max_height(most);

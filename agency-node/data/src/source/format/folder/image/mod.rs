@@ -1,4 +1,4 @@
-//! An image as numbers: decoded, brought to one size and one number of channels.
+//! Decodes an image and converts it to a fixed size and number of channels.
 
 mod decode;
 mod resize;
@@ -8,16 +8,16 @@ use serde::Deserialize;
 use decode::decode;
 use resize::resize;
 
-/// Most values of an image, as many as a job may have inputs.
+/// Maximum number of values in an image, equal to a job's limit on inputs.
 const MAX_VALUES: u64 = 160_000;
 
-/// What every image of a folder becomes.
+/// The shape to which every image of a folder is converted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Shape {
-    /// Pixels in a row.
+    /// The width in pixels.
     pub width: u32,
-    /// Rows.
+    /// The height in pixels.
     pub height: u32,
     /// 1 for shades of grey, 3 for red, green and blue.
     #[serde(default = "one")]
@@ -34,24 +34,24 @@ impl Shape {
         self.width as usize * self.height as usize * self.channels as usize
     }
 
-    /// Whether it is one.
+    /// Validates the shape.
     ///
     /// # Errors
-    /// What it should be.
+    /// A description of the allowed values.
     pub(crate) fn check(self) -> Result<(), String> {
         let pixels = u64::from(self.width).saturating_mul(u64::from(self.height));
         let values = pixels.saturating_mul(u64::from(self.channels));
         match (self.channels, values) {
             (1 | 3, 1..=MAX_VALUES) => Ok(()),
-            (1 | 3, _) => Err(format!("width, height and channels give 1 to {MAX_VALUES} values")),
-            _ => Err("channels is 1 (grey) or 3 (red, green, blue)".into()),
+            (1 | 3, _) => Err(format!("width, height and channels must give 1 to {MAX_VALUES} values")),
+            _ => Err("channels must be 1 (grey) or 3 (red, green, blue)".into()),
         }
     }
 
-    /// The values of an image, 0 to 255, row by row, the channels of a pixel together.
+    /// Decodes and resizes an image. Returns values from 0 to 255, row major with interleaved channels.
     ///
     /// # Errors
-    /// Why it cannot be decoded: `is ...`.
+    /// The problem, as a phrase that follows the file name: `is ...`.
     pub(super) fn pixels(self, bytes: &[u8]) -> Result<Vec<u8>, &'static str> {
         let image = decode(bytes)?;
         let image = if self.channels == 1 { image.grey() } else { image.coloured() };
@@ -73,8 +73,8 @@ struct Pixels {
 }
 
 impl Pixels {
-    /// Luma with the weights of ITU-R BT.601, to the bit what Pillow's `convert("L")` gives: an image has the
-    /// shades here that it has where a model is made in Python.
+    /// Converts to luma with the weights of ITU-R BT.601. The result is bit-identical to Pillow's `convert("L")`, so a
+    /// model sees the same values here as in Python.
     fn grey(self) -> Self {
         if self.channels == 1 {
             return self;

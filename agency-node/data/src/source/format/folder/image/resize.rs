@@ -1,8 +1,8 @@
-//! Images of another size: a triangle filter, wide enough that every pixel counts when an image shrinks.
+//! Image resizing with a triangle filter, which is widened when downscaling so that every pixel contributes.
 
 use super::Pixels;
 
-/// Which pixels of a line make a new one, and how much each counts.
+/// The source pixels and weights of one output pixel.
 struct Window {
     first: usize,
     weights: Vec<f32>,
@@ -25,7 +25,7 @@ fn windows(old: usize, new: usize) -> Vec<Window> {
     (0..new).map(window).collect()
 }
 
-/// An image of at least one pixel in another size, first its height and then its width.
+/// Resizes a non-empty image, first vertically and then horizontally.
 pub(super) fn resize(image: &Pixels, width: usize, height: usize) -> Pixels {
     let channels = image.channels;
     let line = image.width * channels;

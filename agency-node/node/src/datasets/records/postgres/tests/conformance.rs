@@ -1,11 +1,12 @@
-//! The database's sums are the node's own, bit for bit, on the finest grid: drawn questions about a drawn table.
+//! Tests that the database's sums equal the node's bit for bit on the finest grid, for random queries over a random
+//! table.
 
 use tributary_job::query::{Grid, Person, Tally};
 
 use super::drawn::{Dice, Half};
 use super::server::Server;
 
-/// Questions for each mapping and way to ask; `TRIBUTARY_DRAWN_QUESTIONS` asks for more.
+/// Number of queries per mapping and pushdown mode. `TRIBUTARY_DRAWN_QUESTIONS` raises it.
 const QUESTIONS: usize = 40;
 
 /// Mappings, with the columns that they add.
@@ -48,7 +49,7 @@ fn the_database_sums_what_the_node_does() {
             for _ in 0..questions {
                 let mut spec = dice.question(mapped);
                 if dice.below(6) == 0 {
-                    // Which rows are drawn follows from their numbers among those that travel.
+                    // Row sampling depends on each row's position among the transferred rows.
                     let records = if way == "sums" { 2 } else { 256 };
                     spec.person = Some(Person { column: "who".into(), records });
                     spec.tables.push(Tally { rows: true, persons: true, ..Tally::default() });
@@ -60,7 +61,7 @@ fn the_database_sums_what_the_node_does() {
                 let pairs = found.sums.sums.iter().zip(&expected.sums).enumerate();
                 let differing: Vec<_> = pairs.filter(|(_, (a, b))| a != b).take(5).collect();
                 assert!(found.is_whole || way == "indexed", "{case}");
-                // Of a whole table the numbers for the log are the same, too.
+                // If the whole table was read, the counts for the log match too.
                 if !differing.is_empty() || (found.is_whole && found.sums != expected) {
                     wrong.push(format!("{differing:?} {case}"));
                 }

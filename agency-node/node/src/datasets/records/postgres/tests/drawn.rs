@@ -1,4 +1,4 @@
-//! Tables and questions that are drawn from a seed, with cells and constants at the edges of every type.
+//! Seeded random tables and queries, with cells and constants at the edges of every type.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ const COLUMNS: [(&str, &str); 16] = [
     ("tz", "timestamptz"),
 ];
 
-/// Draws.
+/// A seeded generator of test cases.
 pub struct Dice(SecretRng);
 
 impl Dice {
@@ -82,7 +82,7 @@ impl Dice {
              CREATE COLLATION loose (provider = icu, locale = 'und-u-ks-level1-ka-shifted', deterministic = false); \
              CREATE TABLE t (id serial, {columns}); {indexes}"
         )];
-        // Each is one argument of a program.
+        // Insert in batches, because each statement is passed as one command-line argument.
         for _ in 0..rows / 200 {
             let mut row = |_| format!("({})", COLUMNS.map(|(name, _)| self.cell(name)).join(", "));
             let rows = (0..200).map(&mut row).collect::<Vec<_>>().join(", ");
@@ -122,7 +122,7 @@ impl Dice {
         text(&cell)
     }
 
-    /// A valid question about that table, and about these columns that a mapping adds.
+    /// A valid query about that table, and about these columns that a mapping adds.
     pub fn question(&mut self, mapped: &[&str]) -> QuerySpec {
         loop {
             let columns: BTreeMap<_, _> =
@@ -256,7 +256,7 @@ impl Dice {
     }
 }
 
-/// A question whose answer is the number of rows in its first table.
+/// A query whose answer is the number of rows in its first table.
 pub fn question(
     columns: BTreeMap<String, Column>,
     filter: Option<Filter>,

@@ -1,4 +1,4 @@
-//! Against a real server, directly and through PgBouncer.
+//! Tests against a real PostgreSQL server, directly and through PgBouncer.
 
 #![cfg(unix)]
 
@@ -105,7 +105,7 @@ fn a_query_is_a_table_and_can_do_nothing_else() {
     }
     let commented = "SELECT x, ill FROM t; -- it's all\n";
     assert_eq!(server.records(commented, MAPPING).check().unwrap(), 11, "nothing is gone");
-    // Columns are known of a query that finds nothing.
+    // A query that returns no rows still has known columns.
     let empty = server.records("SELECT x, ill FROM t WHERE false", MAPPING);
     assert!(matches!(empty.check(), Err(DataError::Empty)));
     assert_eq!(empty.load(&spec(), &Assets::none()).unwrap().0.len(), 0);
@@ -123,7 +123,7 @@ fn columns_are_found_as_in_a_file() {
             [["1.5", "2", "3", "4"]]
         );
         let missing = records.open().unwrap().select(&["ages".to_owned()]).unwrap_err().to_string();
-        assert!(missing.ends_with("is \"age\" meant?"), "{missing}");
+        assert!(missing.ends_with("did you mean \"age\"?"), "{missing}");
     }
 }
 
@@ -133,13 +133,13 @@ fn one_connection_of_a_pool_is_enough_and_the_query_runs_once() {
     server.sql(None, TABLE);
     for mode in ["session", "transaction"] {
         let _pool = server.pool(mode);
-        // What another client has left on the connection that all share.
+        // Another client has left a prepared statement on the shared connection.
         server.sql(Some(mode), "PREPARE sqlx_s_1 AS SELECT 1");
         let records = server.records_by(Some(mode), QUERY, MAPPING);
         let before = server.begun();
         assert_eq!(records.check().unwrap(), 11, "{mode}");
         assert_eq!(server.begun(), before + 1, "{mode}");
-        // Whoever stops early gives the connection back, too.
+        // A reader that stops early also releases the connection.
         drop(records.open().unwrap());
         let snapshot = records.snapshot().unwrap();
         let before = server.begun();

@@ -1,4 +1,4 @@
-//! What the database is asked for a question, and what becomes of the question when it does not do that.
+//! Tests of the statements that a query sends to the database, and of the fallback when they fail.
 
 use std::collections::BTreeMap;
 
@@ -150,7 +150,7 @@ fn rows_are_read_where_the_database_gives_up_and_not_where_somebody_cancels() {
     let Some(server) = Server::start() else { return };
     server.sql(None, &STAYS.replace("10000", "12"));
     let own = server.records_with(None, QUERY, "", "").snapshot().unwrap();
-    // Ends a statement that sums, and no fetch.
+    // Aborts aggregating statements, but not row fetches.
     server.sql(
         None,
         "CREATE FUNCTION ends(how text) RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN \

@@ -1,7 +1,7 @@
-//! This machine's own PostgreSQL, started for a test and thrown away, and PgBouncer before it.
+//! A temporary local PostgreSQL server for tests, with PgBouncer in front.
 //!
-//! Where one is not installed, tests say so and pass; with `TRIBUTARY_REQUIRE_POSTGRES` set they fail. Both are reached
-//! through sockets in a folder of the test's.
+//! If either is not installed, the tests print a note and pass, or fail if `TRIBUTARY_REQUIRE_POSTGRES` is set. Both
+//! are reached through sockets in the test's folder.
 
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
@@ -22,9 +22,9 @@ pub struct Server {
 pub struct Pool(Child);
 
 impl Server {
-    /// `None`, loudly, where PostgreSQL or PgBouncer is not installed.
+    /// Starts the server. Prints a note and returns `None` if PostgreSQL or PgBouncer is not installed.
     pub fn start() -> Option<Self> {
-        // Debian has it where not every user looks.
+        // Debian installs it in `/usr/sbin`, which is not on every user's PATH.
         let path = std::env::var_os("PATH").unwrap_or_default();
         let places = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
         let Some(pgbouncer) =
