@@ -1,5 +1,5 @@
 //! The command line of the aggregator, one file per group of commands, and the client through which they reach the
-//! control plane. The crate knows neither the web pages nor the code that runs rounds.
+//! control plane. The crate depends on neither the portal nor the code that runs rounds.
 
 mod administration;
 mod client;
@@ -27,7 +27,7 @@ use self::target::Anywhere;
 /// depend on the code that runs rounds.
 pub type Serve = fn(DataDir) -> Pin<Box<dyn Future<Output = anyhow::Result<()>>>>;
 
-/// The definition of the command line.
+/// Returns the definition of the command line.
 pub fn command() -> clap::Command {
     Cli::command()
 }
@@ -40,8 +40,8 @@ pub fn run(matches: &ArgMatches, serve: Serve) -> ExitCode {
     process::run(&mut Builder::new_multi_thread(), cli.run(serve))
 }
 
-/// The central service of a Tributary federation: enrols agencies, runs jobs in secure rounds,
-/// and can open only the sum over the surviving agencies.
+/// The server of a Tributary federation. It enrols agencies and runs jobs with secure aggregation, so it can unmask
+/// only the sum over the surviving agencies.
 #[derive(Debug, Parser)]
 #[command(
     name = "aggregator",
@@ -74,7 +74,7 @@ struct Dir {
 }
 
 impl Dir {
-    /// The directory, which has to be there.
+    /// Opens the data directory, which must exist.
     fn open(&self) -> anyhow::Result<DataDir> {
         DataDir::open(&self.data_dir)
     }
@@ -86,17 +86,17 @@ enum Command {
     Init(administration::init::Init),
     /// Run the service until SIGTERM or Ctrl-C.
     Serve(Dir),
-    /// Check the configuration, keys, files and ports: whether the service can start.
+    /// Check that the service can start with its configuration, keys, files and ports.
     CheckConfig(Dir),
-    /// Show the service, who is connected, and the jobs. Exit code 1 if the service is not running.
+    /// Show the service's state, the connected agencies and the jobs. Exit code 1 if the service is not running.
     Status {
         #[command(flatten)]
         dir: Dir,
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// List what still prevents work, each with the command that fixes it. Exit code 1 until nothing does.
+    /// List setup problems, each with the command that fixes it. Exit code 1 while any of them prevents work.
     Doctor(administration::doctor::Doctor),
     /// Write an invitation file for each of many agencies and people.
     ///
@@ -110,10 +110,10 @@ enum Command {
     /// List the enrolled agencies, or revoke one.
     #[command(visible_alias = "agency")]
     Node(Anywhere<members::node::Node>),
-    /// Give people a role, or take it away.
+    /// Grant or revoke user roles.
     #[command(subcommand)]
     Role(members::role::RoleCommand),
-    /// Get a role's certificate, on your own machine: by your organisation's sign-in, or for a one-time token.
+    /// Get a client certificate on your own machine, through your organisation's sign-in or with a one-time token.
     #[command(alias = "sign-in")]
     Connect(members::role::Connect),
     /// List certificates, or revoke a single one.
@@ -125,26 +125,26 @@ enum Command {
     /// Export the keys for further processes of a cluster.
     #[command(subcommand)]
     Keys(administration::keys::KeysCommand),
-    /// Submit jobs and follow them.
+    /// Submit and monitor jobs.
     Job(Anywhere<research::job::JobCommand>),
     /// Export models, alone or as signed releases.
     Model(Anywhere<research::model::Model>),
     /// Show whether a job's model is fair to groups of people, and write a job that repairs it.
     Fairness(Anywhere<research::fairness::FairnessCommand>),
-    /// Show where a model or an answer comes from: which datasets, under which terms, by whose approval.
+    /// Show the provenance of a model or answer: its datasets, their terms of use and their approvals.
     Lineage(research::lineage::LineageArgs),
     /// Search the catalogue of the agencies' datasets.
     #[command(alias = "catalog")]
     Catalogue(Anywhere<research::catalogue::Catalogue>),
-    /// Make projects, whose work only their members see, and follow which agencies join them.
+    /// Create and manage projects, whose work only their members can see.
     Project(Anywhere<research::project::ProjectCommand>),
-    /// Ask agencies to approve a study, once for many jobs and questions, and follow their answers.
+    /// Ask agencies to approve a study, which covers many jobs and queries, and track their decisions.
     #[command(alias = "access")]
     Study(Anywhere<research::access::Access>),
-    /// Ask the agencies that have a dataset a question in SQL.
+    /// Run an SQL query over a dataset at several agencies.
     ///
-    /// Each agency counts its own rows; only the sum over all of them is opened, with noise that limits what it tells of any row.
-    /// Each figure has a 95 % interval. What was asked before costs nothing.
+    /// Each agency aggregates its own rows. Only the sum over all agencies is unmasked, with noise that limits what it
+    /// reveals about any row. Each figure has a 95 % interval. Repeating an earlier query costs no privacy budget.
     #[command(after_help = research::query::EXAMPLES)]
     Query(research::query::Query),
     /// Fit a regression with standard errors: linear, logistic, Poisson or Cox.
@@ -156,14 +156,14 @@ enum Command {
     Table1(research::query::RemoteAnalysis<tributary_statistics::Table1Args>),
     /// Estimate Kaplan-Meier curves by group, with bands and a log-rank test.
     Survival(research::query::RemoteAnalysis<tributary_statistics::SurvivalArgs>),
-    /// See what has happened to your studies and jobs, and choose where that is mailed.
+    /// List notifications about your studies and jobs, and choose where they are mailed.
     Notifications(Anywhere<members::notifications::Notifications>),
-    /// Open the web pages in your browser, signed in with your role.
+    /// Open the portal in your browser, signed in with your role.
     Portal(members::portal::Portal),
-    /// The aggregator's own record of who did what and when.
+    /// Export or verify the aggregator's audit log.
     #[command(subcommand)]
     Audit(administration::audit::Audit),
-    /// Who is told what happens here: by file, syslog, web hook, mail or a program.
+    /// Manage notification targets: files, syslog, webhooks, mail and programs.
     #[command(subcommand)]
     Follow(tributary_daemon::follow::Command<Dir>),
     /// Copy the state while the service runs, or restore a copy.
@@ -174,7 +174,7 @@ enum Command {
     Store(administration::store::StoreCommand),
     /// Print every setting of a file, its default and what it means, as Markdown.
     Reference {
-        /// The file.
+        /// The type of file to describe.
         #[arg(value_enum)]
         file: ReferenceFile,
     },
@@ -186,7 +186,7 @@ enum Command {
     /// Write the manual pages of all commands into a folder.
     #[command(hide = true)]
     Man {
-        /// The folder, which must be there.
+        /// The output folder, which must exist.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
@@ -218,7 +218,7 @@ impl Cli {
     /// Runs the command.
     ///
     /// # Errors
-    /// With a message for the operator.
+    /// If the command fails. The message is meant for the user.
     async fn run(self, serve: Serve) -> anyhow::Result<()> {
         match self.command {
             Command::Init(init) => init.run().await,

@@ -1,9 +1,9 @@
-//! What a command prints: words for people, or with `--json` the same for programs.
+//! Prints command output as text, or as JSON with `--json`.
 
 use serde::Serialize;
 use tributary_render::{Section, in_lines};
 
-/// One thing: a line of JSON, or its sections.
+/// Prints one item as a line of JSON, or prints its `sections` as text.
 pub(super) fn one(json: bool, it: &impl Serialize, sections: &[Section]) -> anyhow::Result<()> {
     match json {
         true => println!("{}", serde_json::to_string(it)?),
@@ -12,7 +12,7 @@ pub(super) fn one(json: bool, it: &impl Serialize, sections: &[Section]) -> anyh
     Ok(())
 }
 
-/// Several things: indented JSON, or the words for each, which end with a new line.
+/// Prints a list as indented JSON or as text. `format_item` must end each item with a newline.
 pub(super) fn each<T: Serialize>(
     json: bool,
     all: &[T],

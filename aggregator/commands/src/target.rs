@@ -1,4 +1,4 @@
-//! Where a command works: on the data directory of this machine, or at an aggregator elsewhere.
+//! Selects the aggregator that a command addresses: a local data directory or a remote service.
 
 use std::path::PathBuf;
 
@@ -10,10 +10,10 @@ use tributary_process::shell::quoted;
 
 use crate::client::Client;
 
-/// Under which the options stand in the help of every command.
+/// The heading of these options in every command's help.
 const HEADING: &str = "Which aggregator";
 
-/// A group of commands that all work on this machine or elsewhere.
+/// A group of commands that work with a local or a remote aggregator.
 #[derive(Debug, clap::Args)]
 pub(super) struct Anywhere<C: clap::Subcommand> {
     #[command(flatten)]
@@ -22,7 +22,7 @@ pub(super) struct Anywhere<C: clap::Subcommand> {
     pub(super) command: C,
 }
 
-/// On this machine, or elsewhere.
+/// The location of the aggregator: a local data directory, or an identity for remote access.
 #[derive(Debug)]
 pub(super) struct TargetArgs {
     data_dir: Option<PathBuf>,
@@ -32,12 +32,11 @@ pub(super) struct TargetArgs {
 // The options behind `TargetArgs`, which also has to know where their values came from.
 #[derive(clap::Args)]
 struct TargetOptions {
-    /// Directory with keys, state and configuration, made by `aggregator init`: works on this
-    /// machine.
+    /// Use the local aggregator with this data directory, made by `aggregator init`.
     #[arg(long, env = "TRIBUTARY_AGGREGATOR_DIR", value_name = "DIR", global = true, help_heading = HEADING)]
     data_dir: Option<PathBuf>,
-    /// Folder with a role's certificate, made by `aggregator connect`: works at the aggregator that
-    /// issued it, over the network. It takes precedence over a data directory, unless only that is given as an option.
+    /// Use a remote aggregator with this identity folder, made by `aggregator connect`. An identity takes precedence
+    /// over a data directory, unless only the data directory is given on the command line.
     #[arg(long, env = "TRIBUTARY_IDENTITY", value_name = "DIR", global = true, help_heading = HEADING)]
     identity: Option<PathBuf>,
 }
@@ -46,7 +45,7 @@ impl FromArgMatches for TargetArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let TargetOptions { data_dir, identity } = TargetOptions::from_arg_matches(matches)?;
         let is_typed = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
-        // A typed data directory outranks an identity from the environment.
+        // A data directory on the command line overrides an identity from the environment.
         let identity = identity.filter(|_| is_typed("identity") || !is_typed("data_dir"));
         Ok(Self { data_dir, identity })
     }
@@ -73,19 +72,19 @@ impl TargetArgs {
             (Some(folder), _) => Client::open(folder).await,
             (None, Some(dir)) => Client::here(DataDir::open(dir)?).await,
             (None, None) => bail!(
-                "give --data-dir DIR on the aggregator's machine, or --identity DIR elsewhere \
-                 (`aggregator connect` makes one)"
+                "give --data-dir DIR on the aggregator's machine, or --identity DIR elsewhere (`aggregator connect` \
+                 creates one)"
             ),
         }
     }
 
-    /// The data directory, if this is the aggregator's own machine.
+    /// Opens the data directory if the command addresses a local aggregator.
     pub(super) fn here(&self) -> anyhow::Result<Option<DataDir>> {
         let dir = self.data_dir.as_ref().filter(|_| self.identity.is_none());
         dir.map(|dir| DataDir::open(dir)).transpose()
     }
 
-    /// The option with which another command works at the same place.
+    /// Returns the option that makes another command address the same aggregator.
     pub(super) fn option(&self) -> String {
         match (&self.identity, &self.data_dir) {
             (Some(folder), _) => format!("--identity {}", quoted(folder)),

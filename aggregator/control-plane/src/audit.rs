@@ -1,10 +1,10 @@
-//! The aggregator's own record: who let whom in or out, submitted, ended or took what, and when.
-//! Hash-chained and signed with the key that agencies pin. What rounds did is in each job's record.
+//! The aggregator's audit log of enrolments, revocations, submissions, exports and other actions. It is hash-chained
+//! and signed with the key that agencies pin. Rounds are logged in each job log instead.
 //!
-//! An entry is written once the act is done, so a crash between the two leaves an act without an entry:
-//! what it did is still in the database. What nobody waits for, such as a job's end, is found there and
-//! gets its entry later ([`crate::notices`]). Nothing that a stranger can cause without a valid token is
-//! written, and nothing that is secret.
+//! An event is appended after its action, so a crash between the two leaves an action without an event, although its
+//! effect is in the database. Asynchronous events, such as the end of a job, are detected in the database and appended
+//! later ([`crate::notices`]). The log contains no secrets, and no events that a caller without a valid token can
+//! cause.
 
 use std::sync::Arc;
 
@@ -18,86 +18,85 @@ use tributary_value::calendar::utc;
 use crate::data_dir::DataDir;
 use crate::unix_now;
 
-/// Who acts where nobody asked for it.
+/// The actor name for actions that the service takes by itself.
 pub const SERVICE: &str = "service";
 
-/// Begins the name of the condition that an agency is away.
-/// It is stored and read back: never reword it.
+/// Prefix of the name of the condition that an agency is disconnected. It is stored and read back: never reword it.
 pub(crate) const AWAY: &str = "away ";
 
-/// What was done.
+/// An event in the audit log.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
 pub enum Act {
-    /// The service began.
+    /// The service started.
     ServiceStarted {
         /// Its version.
         version: &'static str,
     },
-    /// The service came to its end in order.
+    /// The service shut down cleanly.
     ServiceStopped,
     /// A one-time token was made.
     TokenIssued {
-        /// For whom.
+        /// The member that the token enrols.
         member: String,
-        /// How long it may be used, hours.
+        /// The token's validity in hours.
         valid_hours: u32,
     },
-    /// A link was made that signs a person in at the portal.
+    /// A portal sign-in link was issued.
     LinkIssued {
-        /// For whom.
+        /// The user that the link signs in.
         member: String,
-        /// How long it may be used.
+        /// The link's validity in seconds.
         valid_seconds: u64,
     },
-    /// Such a link was used up.
+    /// A user signed in with a link.
     SignedIn {
-        /// Who is in now.
+        /// The user's role and name.
         member: String,
     },
-    /// The organisation's provider has vouched for somebody.
+    /// A user signed in through the identity provider.
     SignedInByProvider {
-        /// Who is in now.
+        /// The user's role and name.
         member: String,
         /// The provider.
         issuer: String,
-        /// Who it is there.
+        /// The user's subject identifier at the provider.
         subject: String,
-        /// Those of their groups that give a role.
+        /// The user's groups that grant a role.
         groups: Vec<String>,
     },
-    /// Somebody who has signed in before was not let in. Once a day for each reason.
+    /// A known user's sign-in was refused. Logged once a day per reason.
     SignInRefused {
         /// The provider.
         issuer: String,
-        /// Who it is there.
+        /// The user's subject identifier at the provider.
         subject: String,
-        /// What they were told.
+        /// The reason shown to the user.
         reason: String,
     },
-    /// The provider gives somebody a role no more: their certificates and sessions in it have ended.
+    /// The provider no longer grants a user's role, so the role's certificates and sessions have ended.
     RoleEnded {
         /// Role and name.
         member: String,
     },
-    /// Somebody has typed a command's code, and lets it have a certificate in their name.
+    /// A user approved the code of a command-line sign-in, which allows a certificate in the user's name.
     CommandAllowed {
-        /// Where it says that it runs.
+        /// The machine that the command claims to run on.
         machine: String,
-        /// When the certificate ends.
+        /// The certificate's expiry.
         until: String,
     },
-    /// Somebody has typed a command's code, and turned it away.
+    /// A user denied the code of a command-line sign-in.
     CommandDenied {
-        /// Where it says that it runs.
+        /// The machine that the command claims to run on.
         machine: String,
     },
-    /// Somebody who was revoked may sign in by the provider again.
+    /// A revoked user may sign in through the provider again.
     Admitted {
         /// Role and name.
         member: String,
     },
-    /// An operator has entered what data stewards are told about a person.
+    /// An operator entered the contact details that data stewards see for a user.
     PersonDescribed {
         /// Role and name, or `local`.
         member: String,
@@ -108,49 +107,49 @@ pub enum Act {
         /// The email address.
         email: String,
     },
-    /// A token was used up.
+    /// A member enrolled with a token.
     Enrolled {
-        /// Who is in now.
+        /// The new member.
         member: String,
         /// The certificate's serial number.
         serial: String,
     },
     /// A certificate was renewed.
     Renewed {
-        /// Whose.
+        /// The certificate's holder.
         member: String,
-        /// Serial number of the old one.
+        /// The old certificate's serial number.
         from: String,
-        /// Of the new one.
+        /// The new certificate's serial number.
         serial: String,
     },
-    /// A member, or one certificate, is refused from now on.
+    /// A member or a single certificate was revoked.
     Revoked {
         /// The member, or the certificate's serial number.
         target: String,
-        /// Certificates that are refused by it.
+        /// The number of certificates revoked.
         certificates: u64,
     },
     /// A job was queued.
     JobSubmitted {
-        /// Its identifier.
+        /// The job's identifier.
         job: String,
-        /// Epsilon that it plans for; none in mode `none`.
+        /// The planned epsilon, or `None` in privacy mode `none`.
         epsilon: Option<f64>,
-        /// The job from whose model it goes on.
+        /// The job whose model this job continues.
         #[serde(skip_serializing_if = "Option::is_none")]
         from_job: Option<String>,
     },
     /// A job was cancelled.
     JobCancelled {
-        /// Its identifier.
+        /// The job's identifier.
         job: String,
     },
-    /// A job was held back, resumed, put first or put away.
+    /// A job was held, resumed, moved to the front of the queue or retired.
     JobArranged {
-        /// Its identifier.
+        /// The job's identifier.
         job: String,
-        /// Which of these.
+        /// The action taken.
         how: &'static str,
     },
     /// Agencies were asked for access to a dataset.
@@ -162,67 +161,67 @@ pub enum Act {
     },
     /// A study was closed before its last day.
     AccessClosed {
-        /// Its hash.
+        /// The study's hash.
         study: String,
     },
-    /// Somebody at an agency has decided about a study.
+    /// An agency decided on a study.
     AccessDecided {
         /// The study's hash.
         study: String,
         /// The agency.
         agency: String,
-        /// What it says.
+        /// The decision.
         answer: &'static str,
     },
-    /// A study has ended before its last day, with the access of whoever asked for it.
+    /// A study ended early because its requester lost access.
     AccessEnded {
         /// The study's hash.
         study: String,
     },
     /// A project was made.
     ProjectCreated {
-        /// Its name.
+        /// The project's name.
         project: String,
         /// Its first members.
         members: Vec<String>,
     },
-    /// A project has other members.
+    /// A project's membership changed.
     ProjectChanged {
-        /// Its name.
+        /// The project's name.
         project: String,
-        /// Who has come.
+        /// The members added.
         added: Vec<String>,
-        /// Who has gone.
+        /// The members removed.
         removed: Vec<String>,
     },
     /// A project was closed.
     ProjectClosed {
-        /// Its name.
+        /// The project's name.
         project: String,
     },
     /// Every agency has accepted a job: it has its hash now.
     JobStarted {
-        /// Its identifier.
+        /// The job's identifier.
         job: String,
         /// The hash of its manifest.
         hash: String,
     },
-    /// A job is over.
+    /// A job ended.
     JobEnded {
-        /// Its identifier.
+        /// The job's identifier.
         job: String,
         /// Whether all rounds are certified.
         complete: bool,
-        /// Why not, or what came of it.
+        /// The cause of the failure, or the outcome.
         reason: String,
     },
-    /// A job has got no further for a while.
+    /// A job has made no progress for the configured time.
     JobWaits {
-        /// Its identifier.
+        /// The job's identifier.
         job: String,
-        /// Where: `queue`, `offer` or `rounds`.
+        /// The stage at which the job waits: `queue`, `offer` or `rounds`.
         stage: &'static str,
-        /// For what.
+        /// The reason for the wait.
         reason: String,
     },
     /// An agency has withdrawn a dataset.
@@ -232,44 +231,44 @@ pub enum Act {
         /// The dataset.
         dataset: String,
     },
-    /// An agency has had no session for a while.
+    /// An agency has been disconnected for the configured time.
     AgencyAway {
         /// The agency.
         agency: String,
         /// When that was first seen, RFC 3339.
         since: String,
     },
-    /// Such an agency has a session again.
+    /// An agency that was logged as disconnected has reconnected.
     AgencyBack {
         /// The agency.
         agency: String,
     },
-    /// A certificate is about to end, and has not been renewed.
+    /// A certificate is about to expire, and has not been renewed.
     CertificateEnds {
-        /// A member, the authority or the web pages.
+        /// The holder: a member, the certificate authority or the portal.
         whose: String,
-        /// When, RFC 3339.
+        /// The expiry, in RFC 3339 format.
         ends: String,
     },
-    /// A model was given out.
+    /// A model was exported.
     #[serde(rename = "model-released")]
     ModelExported {
-        /// Of which job.
+        /// The job's identifier.
         job: String,
     },
-    /// A model may leave though it did not pass its job's gate.
+    /// An operator waived a model's fairness gate.
     ModelWaived {
-        /// Of which job.
+        /// The job's identifier.
         job: String,
-        /// Why.
+        /// The operator's justification.
         reason: String,
     },
-    /// A job's evidence was given out.
+    /// A job's evidence was exported.
     EvidenceGiven {
-        /// Of which job.
+        /// The job's identifier.
         job: String,
     },
-    /// A new certificate authority issues.
+    /// A new certificate authority began to issue certificates.
     AuthorityRotated {
         /// Its fingerprint.
         authority: String,
@@ -281,29 +280,29 @@ pub enum Act {
     },
     /// The secret keys were exported for further processes.
     KeysExported,
-    /// A copy of the state was made.
+    /// A backup was created.
     BackupMade {
         /// Whether the keys are in it.
         keys: bool,
         /// The file of its base, if it is incremental.
         #[serde(skip_serializing_if = "Option::is_none")]
         base: Option<String>,
-        /// Jobs of which it lacks objects.
+        /// The jobs whose objects are incomplete in the backup.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         incomplete: Vec<String>,
     },
     /// A move of the state began. The entry is in both the source and the copy.
     StateCopyStarted {
-        /// The database that is to get it.
+        /// The destination database.
         to: String,
-        /// The object store that is to get its models and sums.
+        /// The destination object store.
         objects: Option<String>,
     },
     /// The state was moved here.
     StateCopied {
-        /// The database that had it.
+        /// The source database.
         from: String,
-        /// The database that has it now.
+        /// The destination database.
         to: String,
         /// The folder of its objects.
         objects: Option<String>,
@@ -315,18 +314,18 @@ pub enum Act {
         /// How many objects it lacks.
         lost: usize,
     },
-    /// A job's record, sums and model were moved out of the state.
+    /// A job's log, sums and model were moved out of the state.
     JobArchived {
-        /// Its identifier.
+        /// The job's identifier.
         job: String,
         /// The folder of its evidence.
         folder: String,
-        /// The end of its record as `LENGTH:HASH`, if its evidence verified.
+        /// The head of the job log as `LENGTH:HASH`, if its evidence verified.
         head: Option<String>,
     },
     /// An archived job was brought back.
     JobUnarchived {
-        /// Its identifier.
+        /// The job's identifier.
         job: String,
     },
     /// The state was restored from a copy.
@@ -334,7 +333,7 @@ pub enum Act {
         /// When the copy was made, Unix seconds.
         made_at: i64,
     },
-    /// A state that had moved is in use again, without what was done at the new place.
+    /// A moved state was reopened, without the changes made at its destination.
     StateReopened {
         /// Where it had moved to.
         copy: String,
@@ -342,7 +341,7 @@ pub enum Act {
 }
 
 impl Act {
-    /// What it is about, where that gets one entry however many find it.
+    /// Returns the deduplication key of an event that must be logged only once, however many processes detect it.
     pub(crate) fn occasion(&self) -> Option<Occasion> {
         Some(match self {
             Self::JobEnded { job, .. } => Occasion::JobEnd(job.clone()),
@@ -365,7 +364,7 @@ impl Act {
     }
 }
 
-/// Whoever acts, with the key that signs the record.
+/// The author of audit events, with the key that signs the log.
 #[derive(Clone)]
 pub struct Actor {
     identity: Arc<Identity>,
@@ -373,12 +372,12 @@ pub struct Actor {
 }
 
 impl Actor {
-    /// A member, by its certificate, or the service itself.
+    /// Creates an actor for an authenticated member or for the service itself.
     pub fn new(identity: Arc<Identity>, by: impl Into<String>) -> Self {
         Self { identity, by: by.into() }
     }
 
-    /// Whoever runs a command on the aggregator's own machine.
+    /// Creates the actor for the user who runs a command on the aggregator's own machine.
     ///
     /// # Errors
     /// If the directory has no readable signing key.
@@ -387,12 +386,12 @@ impl Actor {
         Ok(Self::new(Arc::new(dir.identity()?), by))
     }
 
-    /// Who acts, as the record names them.
+    /// Returns the actor's name in the audit log.
     pub fn name(&self) -> &str {
         &self.by
     }
 
-    /// Appends an entry, unless its occasion has one.
+    /// Appends an event to the audit log, unless its deduplication key shows that it is logged already.
     ///
     /// # Errors
     /// If it cannot be made durable.
@@ -401,14 +400,14 @@ impl Actor {
         self.note_with(store, event, occasion).await.map(drop)
     }
 
-    /// Marks an occasion and appends its entry in one transaction. Returns false if there was nothing to mark.
+    /// Marks `occasion` as logged and appends the event in one transaction. Returns false if there was nothing to mark.
     pub(crate) async fn note_with(
         &self,
         store: &Store,
         event: Act,
         occasion: Option<Occasion>,
     ) -> Result<bool, StoreError> {
-        const CORRUPT: StoreError = StoreError::Corrupt("the aggregator's own record");
+        const CORRUPT: StoreError = StoreError::Corrupt("the aggregator's audit log");
         let mut is_appended = false;
         let mut body = serde_json::to_value(event).map_err(|_| CORRUPT)?;
         let fields = body.as_object_mut().ok_or(CORRUPT)?;
@@ -422,7 +421,7 @@ impl Actor {
                 length: last.sequence + 1,
                 hash: last.hash.clone(),
             });
-            // A clock that was set back must not make the record look reordered.
+            // A clock that was set back must not make the log look reordered.
             let at = last.map_or(now.clone(), |last| last.at.max(now.clone()));
             let mut chain = Chain::resume(head);
             let sign = |bytes: &[u8]| self.identity.sign(bytes);
@@ -435,21 +434,20 @@ impl Actor {
     }
 }
 
-/// Checks a record: chain, signatures, and that it contains a head that was noted earlier.
+/// Verifies an audit log's hash chain and signatures, and that it contains `known_head`.
 ///
 /// # Errors
-/// At the first line that does not hold.
+/// At the first invalid line, or if the head is missing.
 pub fn check(lines: &[String], key: &VerifyingKey, kept: Option<&Head>) -> anyhow::Result<Head> {
     let text = lines.join("\n");
     let mut found = kept.is_none_or(|kept| kept.length == 0);
     let head = verify_lines(text.as_bytes(), &key.0, |entry| {
         found |= kept.is_some_and(|k| k.length == entry.sequence + 1 && k.hash == entry.hash);
     })
-    .context("the aggregator's own record")?;
+    .context("the aggregator's audit log")?;
     ensure!(
         found,
-        "the aggregator's own record does not contain the head that was noted: entries are missing, or \
-         it was written again"
+        "the aggregator's audit log does not contain the recorded head: entries are missing, or it was rewritten"
     );
     Ok(head)
 }
@@ -487,11 +485,11 @@ mod tests {
         let entry: Entry = serde_json::from_str(&lines[0]).unwrap();
         assert_eq!(entry.kind, "token-issued");
         assert_eq!(entry.body["member"], "nih");
-        // An earlier head is in it; a cut-off record has it no more.
+        // The log contains an earlier head, but a truncated log lacks the latest one.
         let cut = check(&lines[..20], &key, None).unwrap();
         assert_eq!(check(&lines, &key, Some(&cut)).unwrap(), head);
         assert!(check(&lines[..19], &key, Some(&cut)).is_err());
-        // Changed, missing, reordered, signed by another.
+        // Modified, missing and reordered entries, and a wrong signing key.
         let changed = |change: &dyn Fn(&mut Vec<String>)| {
             let mut lines = lines.clone();
             change(&mut lines);

@@ -1,7 +1,7 @@
-//! The aggregator's control plane: what users do with jobs, studies, projects, the catalogue, models and members.
+//! The aggregator's control plane: the user operations on jobs, studies, projects, the catalogue, models and members.
 //!
-//! Everything here works on the store and the data directory. The crate knows neither the sessions of nodes nor running
-//! rounds, which are in `tributary-server`, and neither web pages nor command lines.
+//! All operations work on the store and the data directory. The crate is independent of node sessions and running
+//! rounds, which are in `tributary-server`, and of the portal and the command line.
 
 pub mod api;
 pub mod audit;

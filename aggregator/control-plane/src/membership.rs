@@ -74,11 +74,11 @@ pub async fn end_lost_work(store: &Store, settings: Option<&SignInConfig>, servi
     // The work is read before the membership, so that the work of a new member is never judged by an older member list.
     let all = match open_work(store).await {
         Ok(all) => all,
-        Err(error) => return tracing::warn!("membership is checked again later: {error}"),
+        Err(error) => return tracing::warn!("membership will be checked again later: {error}"),
     };
     for (member, work) in all {
         if let Err(error) = end_work_of(store, settings, &member, work, service).await {
-            tracing::warn!(%member, "membership is checked again later: {error}");
+            tracing::warn!(%member, "membership will be checked again later: {error}");
         }
     }
 }
@@ -96,7 +96,8 @@ async fn end_lost_credentials(
 ) -> Result<(), StoreError> {
     for account in store.accounts().await? {
         if let Some(settings) = settings.filter(|_| account.group_roles.is_empty()) {
-            // Without them, renaming a group would later end the work of a person who last signed in before an upgrade.
+            // Without the stored roles, renaming a group would later end the work of a person who last signed in
+            // before an upgrade.
             let roles = settings.roles_of(&groups_of(store, &account).await?);
             let roles: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
             store.fill_group_roles(&account.name, &roles).await?;
@@ -109,7 +110,7 @@ async fn end_lost_credentials(
                 .note_with(store, Act::RoleEnded { member: member.clone() }, Some(end))
                 .await?
             {
-                tracing::warn!(%member, "[sign_in] no longer gives this role: its sessions and certificates end");
+                tracing::warn!(%member, "[sign_in] no longer grants this role: its sessions and certificates end");
             }
         }
     }
@@ -163,7 +164,7 @@ async fn end_work_of(
                     // A job that has ended meanwhile is refused.
                     Ok(()) | Err(OperationError::Refused(_)) => {}
                     Err(error) => {
-                        tracing::warn!(%job, "it is cancelled later for {cause}: {error}")
+                        tracing::warn!(%job, "cancellation for {cause} will be retried: {error}")
                     }
                 }
             }

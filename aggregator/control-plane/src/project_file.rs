@@ -1,6 +1,6 @@
-//! A project as an operator writes it, and the charters that agencies get of it.
+//! The project file that an operator writes, and the charters that are derived from it for agencies.
 //!
-//! Charters have no members: those change, and no agency could check them.
+//! Charters do not list members, because membership changes and agencies could not verify it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,44 +11,44 @@ use tributary_store::{StoreError, StoredProject};
 use tributary_transport::Member;
 use tributary_wire::limits::{MAX_DATASETS, MAX_PROJECT_MEMBERS, MAX_STUDY_BYTES, MAX_TEXT_CHARS};
 
-/// What stands before the name of a group among the members.
+/// The prefix that marks a group in a member list.
 pub const GROUP: &str = "group:";
 
-/// What people say in the place of a name who want no project.
+/// The project name by which users select no project.
 pub const NONE: &str = "none";
 
 /// A project.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Project {
-    /// What jobs call it: `[a-z0-9-]`.
+    /// The identifier by which jobs refer to the project: `[a-z0-9-]`.
     pub name: String,
-    /// What people call it: at most 120 characters.
+    /// The display title: at most 120 characters.
     pub title: String,
-    /// What it is for, in words that a data steward can judge: at most 2000 characters.
+    /// The project's purpose, written for data stewards: at most 2000 characters.
     pub purpose: String,
     /// People, as in `researcher/ada`, and groups of the organisation's sign-in, as in `group:cardiology`.
     #[serde(default)]
     pub members: Vec<String>,
     /// Datasets, by the names that all agencies use for them.
     pub datasets: Vec<String>,
-    /// Agencies that are asked to join. Left out: all that have the datasets.
+    /// Agencies that are asked to join. Default: all that have the datasets.
     #[serde(default)]
     pub agencies: Vec<String>,
     /// Whether the catalogue shows these datasets of these agencies to members alone, until the project is closed.
     #[serde(default)]
     pub hide_datasets: bool,
-    /// The most that all its jobs together may take of each dataset's budget.
+    /// Maximum total epsilon that the project's jobs may spend on each dataset.
     pub epsilon: f64,
     /// Its last day, `YYYY-MM-DD`.
     pub until: String,
 }
 
-/// What the store keeps, beside the members.
+/// The stored definition of a project. Members are stored separately.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Kept {
     pub(crate) project: Project,
-    /// Who has made it, and when.
+    /// The project's creator and creation date.
     pub(crate) asked: Asked,
 }
 
@@ -59,10 +59,10 @@ impl Kept {
 }
 
 impl Project {
-    /// Reads the file of somebody who asks for it on a day.
+    /// Parses and validates a project file. `asked` gives the creator and the date.
     ///
     /// # Errors
-    /// Its mistakes, in words.
+    /// With a description of the file's errors.
     pub fn from_toml(text: &str, asked: &Asked) -> Result<Self, String> {
         let mut project: Self =
             tributary_settings::parse(text).map_err(|error| error.to_string())?;
@@ -79,18 +79,18 @@ impl Project {
         Ok(project)
     }
 
-    /// As it is stored, with the members that it has now.
+    /// Parses a stored project and adds its current members.
     pub fn of(stored: &StoredProject) -> Result<Self, StoreError> {
         Ok(Self { members: stored.members.clone(), ..Kept::of(stored)?.project })
     }
 
-    /// Whether it is about this dataset of this agency.
+    /// Whether the project covers this dataset of this agency.
     pub fn has(&self, agency: &str, dataset: &str) -> bool {
         self.datasets.iter().any(|own| own == dataset)
             && (self.agencies.is_empty() || self.agencies.iter().any(|own| own == agency))
     }
 
-    /// What agencies are asked to approve, for each dataset: canonical texts.
+    /// Returns the canonical text of the charter that agencies are asked to approve, for each dataset.
     pub fn charters(&self, asked: &Asked) -> Result<Vec<String>, String> {
         let charter = |dataset: &String| {
             let charter = Study {
@@ -103,7 +103,7 @@ impl Project {
                 commercial: false,
                 ethics: String::new(),
                 operations: Operation::ALL.to_vec(),
-                // JSON has finite numbers alone, and this one is refused as well.
+                // JSON cannot represent non-finite numbers. Zero stands in for them and is rejected too.
                 epsilon: if self.epsilon.is_finite() { self.epsilon } else { 0.0 },
                 until: self.until.clone(),
                 project: Some(self.name.clone()),
@@ -114,7 +114,7 @@ impl Project {
             if text.len() > MAX_STUDY_BYTES {
                 return Err("agencies: too many to be sent".to_owned());
             }
-            // As agencies will read it.
+            // Validate the charter by parsing it as agencies will.
             Study::from_canonical(&text).map(|_| text).map_err(|error| {
                 let each = error.mistakes.iter().map(|mistake| match mistake.field.as_str() {
                     "project" => format!("name: {}", mistake.problem),
@@ -128,7 +128,7 @@ impl Project {
     }
 }
 
-/// Checks that each is a person or a group.
+/// Checks that each member is a person or a group.
 pub(crate) fn check_members(members: &[String]) -> Result<(), String> {
     if members.len() > MAX_PROJECT_MEMBERS {
         return Err(format!("members: at most {MAX_PROJECT_MEMBERS}; a group counts as one"));

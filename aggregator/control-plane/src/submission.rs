@@ -21,16 +21,17 @@ use crate::planning::forecast::{self, Allowance, Spending};
 use crate::view::View;
 use crate::{catalogue, projects, studies, unix_now};
 
-/// Jobs that one person may have in the queue, the running ones included.
+/// Maximum number of waiting and running jobs per user.
 const MOST_JOBS: usize = 100;
 
-/// Refusals that one error message names.
+/// Maximum number of refusals in one error message.
 pub const MAX_REFUSALS: usize = 20;
 
-/// Warnings about possible refusals. The protocol carries only a few notes, and the plan has to be among them.
+/// Maximum number of warnings about possible refusals. The protocol carries only a few notes, and the plan has to be
+/// among them.
 const MAX_WARNINGS: usize = 3;
 
-/// Records of an agency where no table is known yet.
+/// Placeholder for an agency's record count while the real one is unknown.
 const STAND_IN_RECORDS: u64 = 10_000;
 
 /// A queued job.
@@ -40,11 +41,11 @@ pub struct Submission {
     pub id: String,
     /// Which defaults were chosen, and why.
     pub default_notes: Vec<String>,
-    /// What else the submitter should know.
+    /// Other notes for the submitter.
     pub notes: Vec<String>,
 }
 
-/// What would happen to a job if it were submitted now.
+/// The predicted outcome of submitting a job now.
 #[derive(Debug)]
 pub struct Preview {
     /// The job with its defaults chosen.
@@ -59,7 +60,7 @@ pub struct Preview {
     pub refusals: Vec<String>,
 }
 
-/// Checks a job and queues it. `from_job` names one that is over, from whose model it goes on.
+/// Validates and queues a job. `from_job` names a finished job whose model it continues.
 ///
 /// # Errors
 /// As [`preview`], and [`OperationError::Refused`] with a line for each foreseeable refusal.
@@ -123,7 +124,7 @@ pub async fn preview(
     spec.check_person_column(str::to_lowercase).map_err(invalid)?;
     if spec.has_name_of_another_question() {
         return Err(OperationError::Invalid(format!(
-            "name: {} is the name of a question, whose answer is found by it: choose another name",
+            "name: {} is the name of a query, and identifies its answer: choose another name",
             spec.name
         )));
     }
@@ -131,8 +132,8 @@ pub async fn preview(
         job(view, other).await?;
         predecessor::check(store, other, spec).await?;
         notes.push(format!(
-            "note: it goes on from the model of {other}; for records that are in both jobs their costs add up, and the \
-             plan is about this one alone"
+            "note: it continues from the model of {other}; for records that are in both jobs their costs add up, and \
+             the plan covers only this job"
         ));
     }
     let mut refusals = Vec::new();
@@ -224,12 +225,12 @@ fn refusal_message(refusals: &[String]) -> String {
     message
 }
 
-/// Checks a file that describes a study and keeps it for the agencies that it concerns. Whoever asks for the same on the
-/// same day gets the same study.
+/// Validates a study file and stores the study for its agencies. An identical request by the same user on the same day
+/// yields the same study.
 ///
 /// # Errors
-/// [`OperationError::Invalid`] with all mistakes of the file, or if nobody has the dataset; [`OperationError::Refused`]
-/// for one study too many, open or in a day.
+/// [`OperationError::Invalid`] with all errors in the file, or if no agency has the dataset.
+/// [`OperationError::Refused`] if the limit on open or daily studies is reached.
 pub async fn request_study(
     store: &Store,
     study_toml: &str,
@@ -250,23 +251,23 @@ pub async fn request_study(
     Ok(requested)
 }
 
-/// Whether somebody may queue one more job: the queue is for everybody.
+/// Checks that a user may queue another job. The limit stops one user from filling the shared queue.
 ///
 /// # Errors
-/// [`OperationError::Refused`] for one too many.
+/// [`OperationError::Refused`] if the limit is reached.
 pub async fn check_room(store: &Store, submitter: &str) -> Result<(), OperationError> {
     let queue = store.queue().await?;
     if queue.iter().filter(|job| job.submitter == submitter).count() < MOST_JOBS {
         return Ok(());
     }
     Err(OperationError::Refused(format!(
-        "{MOST_JOBS} jobs of {submitter} are in the queue already: wait until one is over, or end one (`aggregator job \
-         cancel`)"
+        "{MOST_JOBS} jobs of {submitter} are already in the queue: wait for one to end, or cancel one (`aggregator \
+         job cancel`)"
     )))
 }
 
-/// The plan that would follow, with stand-ins for counts: a job whose numbers do not fit
-/// together is refused here and not when all agencies have come. `goes_on`: from another job's model.
+/// Derives a job's plan with placeholder record counts, so that inconsistent settings are rejected at submission and
+/// not after all agencies have connected. `continues_job` states whether it starts from another job's model.
 pub fn rehearse(spec: &JobSpec, goes_on: bool) -> Result<Plan, OperationError> {
     if spec.privacy.mode == PrivacyMode::Central {
         return Err(OperationError::Invalid(

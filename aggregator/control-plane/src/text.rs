@@ -3,7 +3,7 @@
 use serde_json::Value;
 use tributary_job::spec::is_printable;
 
-/// The first `most` with commas between them, as in `nih, cdc and 3 more`; `None` if there is none.
+/// Joins the first `limit` names with commas, as in `nih, cdc and 3 more`. Returns `None` for an empty list.
 pub fn some_of<T: AsRef<str>>(all: impl IntoIterator<Item = T>, most: usize) -> Option<String> {
     let mut all = all.into_iter().map(|name| name.as_ref().to_owned());
     let named = all.by_ref().take(most).reduce(|named, next| format!("{named}, {next}"))?;
@@ -13,7 +13,8 @@ pub fn some_of<T: AsRef<str>>(all: impl IntoIterator<Item = T>, most: usize) -> 
     })
 }
 
-/// Puts a blank in the place of every character that a terminal would obey and not show.
+/// Replaces unprintable characters, except newlines, with spaces in all keys and strings, so that they cannot control a
+/// terminal.
 pub fn clean(value: &mut Value) {
     let text =
         |text: &str| text.replace(|letter: char| letter != '\n' && !is_printable(letter), " ");

@@ -1,8 +1,8 @@
-//! What somebody sees of the aggregator's state: the walls between projects.
+//! Project isolation: the part of the aggregator's state that a user may see.
 //!
-//! Whatever finds or lists jobs, studies, datasets or projects for people takes a [`View`] and no store, and gets them from
-//! here. What is hidden is left out as if it were not there, so that no error tells of it. Whoever has a job from a view
-//! may read on in the store: its record, its sums, the jobs that it goes on from. Nothing is kept from one read to the next.
+//! Code that finds or lists jobs, studies, datasets or projects for users reads them through a [`View`], never from the
+//! store directly. Hidden items are treated as nonexistent, so that errors do not reveal them. Code that has obtained a
+//! job from a view may read its log, sums and predecessors from the store. Nothing is cached between reads.
 
 use std::collections::BTreeSet;
 
@@ -15,13 +15,13 @@ use tributary_transport::{Member, Role};
 use crate::jobs::StoredJob;
 use crate::project_file::{GROUP, Project};
 
-/// Who submits on the aggregator's own machine.
+/// The submitter name for commands on the aggregator's own machine.
 pub const LOCAL: &str = "local";
 
-/// What stands in a text in the place of a job that its reader does not see.
+/// The placeholder for a hidden job's identifier in a message.
 const ANOTHER: &str = "(of a project)";
 
-/// The state as somebody sees it.
+/// The aggregator's state, filtered for one viewer.
 #[derive(Clone)]
 pub struct View {
     store: Store,
@@ -30,42 +30,43 @@ pub struct View {
 
 #[derive(Clone)]
 enum Viewer {
-    /// The service, or somebody on its machine.
+    /// The service, or a user on its machine.
     Local,
     Member(Member),
-    /// Somebody who has not signed in.
+    /// A visitor who has not signed in.
     Nobody,
 }
 
-/// Which projects somebody sees at one moment.
+/// A snapshot of the projects that a viewer may see.
 struct Sight {
     sees_all: bool,
-    /// Those that they are a member of.
+    /// The projects of which the viewer is a member.
     own: BTreeSet<String>,
     projects: Vec<StoredProject>,
 }
 
-/// Which jobs somebody sees. Read after the jobs that it is asked about: it knows all that were there by then.
+/// The jobs hidden from a viewer. Load this after the jobs to be filtered, because it covers only jobs that exist by
+/// then.
 #[derive(Debug, Default)]
 pub struct JobWalls {
     hidden: BTreeSet<String>,
 }
 
-/// Datasets that somebody does not see, by the projects that are not closed.
+/// The datasets that open projects hide from a viewer.
 #[derive(Debug, Default)]
 pub struct HiddenDatasets {
     seen: Vec<Project>,
-    /// Those of the others that hide their datasets.
+    /// The projects that the viewer cannot see and that hide their datasets.
     hiding: Vec<Project>,
 }
 
 impl View {
-    /// Everything: for the service itself, and for whoever is on its machine.
+    /// Creates an unrestricted view, for the service itself and for users on its machine.
     pub fn whole(store: &Store) -> Self {
         Self { store: store.clone(), viewer: Viewer::Local }
     }
 
-    /// That of a member; without one, what belongs to no project.
+    /// Creates a member's view. Without a member, only items outside all projects are visible.
     pub fn of(store: &Store, member: Option<&Member>) -> Self {
         Self {
             store: store.clone(),
@@ -73,12 +74,12 @@ impl View {
         }
     }
 
-    /// That of somebody who calls the service: without a member they are on its machine.
+    /// Creates the view of an API caller. A caller who is not a member is local and sees everything.
     pub(crate) fn of_caller(store: &Store, member: Option<&Member>) -> Self {
         member.map_or_else(|| Self::whole(store), |member| Self::of(store, Some(member)))
     }
 
-    /// That of somebody by the name under which their jobs and studies are kept.
+    /// Creates a user's view from the submitter name that is stored with jobs and studies.
     pub(crate) fn of_submitter(store: &Store, submitter: &str) -> Self {
         match submitter {
             LOCAL => Self::whole(store),
@@ -86,12 +87,12 @@ impl View {
         }
     }
 
-    /// The store, for what no wall goes through, and for what belongs to a job from this view.
+    /// Returns the store, for data outside project isolation and for the details of a job obtained from this view.
     pub fn store(&self) -> &Store {
         &self.store
     }
 
-    /// One job.
+    /// Returns a job if it exists and is visible.
     pub(crate) async fn job(&self, id: &str) -> Result<Option<StoredJob>, StoreError> {
         let Some(mut job) = self.store.job(id).await? else { return Ok(None) };
         if !self.sees_all()
@@ -100,31 +101,31 @@ impl View {
         {
             return Ok(None);
         }
-        // Errors repeat why a job has not begun.
+        // Error messages quote the wait reason, which may name a hidden job.
         if job.manifest.is_none() {
             job.reason = self.job_walls().await?.told(&job.reason);
         }
         Ok(Some(StoredJob::new(job)))
     }
 
-    /// All jobs, the oldest first.
+    /// Returns all visible jobs, oldest first.
     pub(crate) async fn jobs(&self) -> Result<Vec<StoredJob>, StoreError> {
         self.seen(self.store.jobs().await?).await
     }
 
-    /// Those whose specifications have this text in them.
+    /// Returns the visible jobs whose specifications contain `text`.
     pub async fn jobs_with(&self, text: &str) -> Result<Vec<StoredJob>, StoreError> {
         self.seen(self.store.jobs_with(text).await?).await
     }
 
-    /// All jobs as lists have them, the newest first.
+    /// Returns summaries of all visible jobs, newest first.
     pub(crate) async fn listed(&self) -> Result<Vec<ListedJob>, StoreError> {
         let (mut all, sight) = (self.store.listed().await?, self.sight().await?);
         all.retain(|job| job.project.as_ref().is_none_or(|project| sight.sees(project)));
         Ok(all)
     }
 
-    /// Which jobs are seen.
+    /// Loads the set of jobs hidden from the viewer.
     pub(crate) async fn job_walls(&self) -> Result<JobWalls, StoreError> {
         if self.sees_all() {
             return Ok(JobWalls::default());
@@ -134,7 +135,7 @@ impl View {
         Ok(JobWalls { hidden: jobs.into_keys().collect() })
     }
 
-    /// All studies, the newest first; charters of projects are none.
+    /// Returns all visible studies, newest first, without project charters.
     pub(crate) async fn studies(&self) -> Result<Vec<StoredStudy>, StoreError> {
         let (mut all, sight) = (self.store.studies().await?, self.sight().await?);
         all.retain(|stored| match Study::from_canonical(&stored.text) {
@@ -144,21 +145,21 @@ impl View {
         Ok(all)
     }
 
-    /// The datasets on offer, but for those that a project hides.
+    /// Returns the offered datasets, except those that a project hides.
     pub(crate) async fn offered(&self) -> Result<Vec<Offered>, StoreError> {
         let (mut all, hidden) = (self.store.offered().await?, self.hidden_datasets().await?);
         all.retain(|offer| !hidden.has(&offer.agency, &offer.dataset));
         Ok(all)
     }
 
-    /// The datasets that were withdrawn, but for those that a project hides.
+    /// Returns the withdrawn datasets, except those that a project hides.
     pub async fn withdrawals(&self) -> Result<Vec<StoredWithdrawal>, StoreError> {
         let (mut all, hidden) = (self.store.withdrawals().await?, self.hidden_datasets().await?);
         all.retain(|gone| !hidden.has(&gone.agency, &gone.dataset));
         Ok(all)
     }
 
-    /// Which datasets are not seen.
+    /// Loads the datasets hidden from the viewer.
     pub(crate) async fn hidden_datasets(&self) -> Result<HiddenDatasets, StoreError> {
         let (sight, mut found) = (self.sight().await?, HiddenDatasets::default());
         for stored in sight.projects.iter().filter(|stored| stored.closed_at.is_none()) {
@@ -200,7 +201,7 @@ impl View {
     }
 
     fn sees_all(&self) -> bool {
-        // The database is the operators', and an audit with blind spots is none.
+        // Operators control the database anyway, and auditors need a complete view.
         matches!(
             self.viewer,
             Viewer::Local | Viewer::Member(Member::Person(Role::Operator | Role::Auditor, _))
@@ -230,7 +231,7 @@ impl Sight {
 }
 
 impl HiddenDatasets {
-    /// Whether this dataset of this agency is one of them. Whoever has it in an own project sees it.
+    /// Whether an agency's dataset is hidden. A dataset in one of the viewer's own projects is always visible.
     pub fn has(&self, agency: &str, dataset: &str) -> bool {
         let has = |project: &Project| project.has(agency, dataset);
         self.hiding.iter().any(has) && !self.seen.iter().any(has)
@@ -243,12 +244,12 @@ impl HiddenDatasets {
 }
 
 impl JobWalls {
-    /// Whether a job is seen.
+    /// Whether a job is visible.
     pub fn shows(&self, job: &str) -> bool {
         !self.hidden.contains(job)
     }
 
-    /// A text of the service without the jobs that are not seen: it says which one runs first.
+    /// Redacts hidden jobs from a service message. A wait reason, for example, names the job that runs first.
     pub fn told(&self, text: &str) -> String {
         let is_gap = |letter: char| !letter.is_ascii_alphanumeric() && letter != '-';
         let hidden = text.split(is_gap).filter(|word| !self.shows(word));

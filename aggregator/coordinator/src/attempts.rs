@@ -12,10 +12,10 @@ use tributary_job::{AttemptKind, AttemptPlan, Job, OperationPlan, PlanError};
 /// Rounds without a dropout that it takes to try the whole cohort again after the first failure.
 const FIRST_BACKOFF: u32 = 4;
 
-/// Fewest attempts a round must have for its first one to be risked: two tolerant ones remain.
+/// Minimum number of attempts a round must have for its first one to be risked: two tolerant ones remain.
 const MIN_ATTEMPTS: u16 = 3;
 
-/// What the choice of the next attempt depends on. It is part of the coordinator's snapshot.
+/// The history on which the choice of the next attempt depends. It is part of the coordinator's snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AttemptPolicy {
@@ -54,7 +54,7 @@ pub enum AttemptError {
          agencies had paid for it"
     )]
     SpareAttemptsSpent(u32),
-    /// So many paid attempts in a row were lost.
+    /// This many paid attempts failed in a row.
     #[error("training failed {0} times in a row after agencies had paid for the attempt")]
     FailsRepeatedly(u16),
     /// The attempt cannot be derived.

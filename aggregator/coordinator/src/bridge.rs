@@ -1,4 +1,4 @@
-//! Between the coordinator's words and the wire's: effects become frames, frames become events.
+//! Converts between the coordinator and the wire protocol: effects become frames, and frames become events.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use tributary_wire::session::{
 
 use crate::event::{Effect, Event, Refusal, Resume};
 
-/// What stands before an agency's word that it cannot read its data.
+/// The prefix of an agency's report that it cannot read its data.
 const TROUBLE: &str = "technical problem there";
 
 /// A job that cannot be offered.
@@ -25,20 +25,20 @@ const TROUBLE: &str = "technical problem there";
 #[error("the manifest cannot be offered: {0}")]
 pub struct OfferError(String);
 
-/// Translates for one job.
+/// The converter for one job.
 #[derive(Debug, Clone)]
 pub struct Bridge {
     job: [u8; 32],
     offer: JobOffer,
     identity: Arc<Identity>,
-    /// The state that the job starts from, until nobody needs it any more.
+    /// The predecessor's state, which is kept until the first round is certified.
     start: Option<Pieces>,
 }
 
-/// A certified state, as it is sent.
+/// A certified state to be sent in chunks.
 #[derive(Debug, Clone)]
 struct Pieces {
-    /// Whose state it is.
+    /// The hash of the job that produced the state.
     job: [u8; 32],
     /// The round that it is the result of.
     round: u32,
@@ -55,7 +55,8 @@ impl Bridge {
         Self { job: job.hash().0, offer, identity: identity.clone(), start: None }
     }
 
-    /// Offers the job with the one from whose model it goes on: its newest certified state is that of `round`.
+    /// Adds the predecessor, whose model the job continues, to the offer. Its newest certified state is that of
+    /// `round`.
     ///
     /// # Errors
     /// If the two are too large for one offer.
@@ -73,15 +74,14 @@ impl Bridge {
         let size = self.offer.size();
         if size > MAX_OFFER_BYTES {
             return Err(OfferError(format!(
-                "with that of the job it goes on from it has {size} bytes, at most {MAX_OFFER_BYTES} can be sent: \
-                 submit it without the other"
+                "together with the manifest of the job it continues, it has {size} bytes, but at most \
+                 {MAX_OFFER_BYTES} can be sent: submit it as a new job"
             )));
         }
         Ok(self)
     }
 
-    /// A round is certified: from now on whoever lacks a state gets the newest one, and not that which the job
-    /// started from.
+    /// Drops the predecessor's state once a round is certified. A node that lacks a state then gets the newest one.
     pub fn begun(&mut self) {
         self.start = None;
     }
@@ -101,7 +101,7 @@ impl Bridge {
         self.job
     }
 
-    /// The signed statement of where the job's record ends; `None` if the head is not a hash.
+    /// Signs a checkpoint for the head of the job log. Returns `None` if the head's hash is malformed.
     pub fn checkpoint(&self, head: &Head) -> Option<ToNode> {
         let mut hash = [0; 32];
         hex::decode_to_slice(&head.hash, &mut hash).ok()?;
@@ -110,7 +110,7 @@ impl Bridge {
         Some(ToNode::Checkpoint(Checkpoint { job, length, head: hash, signature }))
     }
 
-    /// What a node said when it connected, as the coordinator wants it.
+    /// Extracts this job's resume information from a node's `Hello`.
     pub fn resume(&self, hello: &Hello) -> Resume {
         match hello.resume.iter().chain(&hello.other_jobs).find(|r| r.job == self.job) {
             Some(r) => Resume { completed: Some(r.next_round), epoch: r.epoch, upload: r.upload },
@@ -118,8 +118,8 @@ impl Bridge {
         }
     }
 
-    /// The same for a question with this newest epoch. A node that is in a training job, too, has room to say of the
-    /// question only that it is still in it; then it has its keys.
+    /// Extracts the resume information for a query whose newest key epoch is `epoch`. If the node is also in a training
+    /// job, its `Hello` can only list the query as waiting, which implies that it holds the keys.
     pub fn resume_question(&self, hello: &Hello, epoch: u32) -> Resume {
         let said = self.resume(hello);
         if said == Resume::default() && hello.waiting_jobs.contains(&self.job) {
@@ -128,7 +128,7 @@ impl Bridge {
         said
     }
 
-    /// The event in a node's frame; `None` for what concerns no coordinator.
+    /// Converts a node's frame to an event. Returns `None` if it does not concern this coordinator.
     pub fn event(&self, node: NodeIndex, frame: FromNode) -> Option<Event> {
         match frame {
             FromNode::Hello(_)
@@ -147,7 +147,7 @@ impl Bridge {
                         code if code.is_temporary() => Refusal::NotYet,
                         _ => Refusal::Final,
                     };
-                    // The code beside it would name the schema or a data steward.
+                    // For these details, the code would wrongly blame the schema or a data steward.
                     let what = match detail.filter(|detail| detail.replaces_code()) {
                         Some(RefusalDetail::DatasetUnreadable) => TROUBLE,
                         Some(detail) => detail.as_str(),
@@ -170,7 +170,7 @@ impl Bridge {
         }
     }
 
-    /// The frames of an effect and for whom; empty for what is not sent.
+    /// Returns an effect's recipient and frames, or `None` if it sends nothing.
     pub fn frames(&self, effect: &Effect) -> Option<(NodeIndex, Vec<ToNode>)> {
         match effect {
             Effect::Offer(node) => Some((*node, vec![ToNode::JobOffer(self.offer.clone())])),
@@ -206,7 +206,7 @@ impl Bridge {
 }
 
 impl Pieces {
-    /// The pieces are slices of the one state: frames for many nodes hold no copy of it.
+    /// Splits the state into frames. They share its buffer, so sending to many nodes copies nothing.
     fn frames(&self) -> Vec<ToNode> {
         let pieces = self.state.chunks(MAX_STATE_CHUNK_BYTES);
         let count = pieces.len() as u32;
@@ -242,7 +242,7 @@ pub fn job_of(frame: &FromNode) -> Option<[u8; 32]> {
     }
 }
 
-/// Bytes of what a frame carries, as far as they count.
+/// Returns a frame's payload size in bytes. Small control frames count as 0.
 pub fn frame_bytes(frame: &ToNode) -> usize {
     match frame {
         ToNode::Secagg(secagg) => secagg.frame.len(),

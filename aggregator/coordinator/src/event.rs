@@ -1,4 +1,4 @@
-//! What the outside tells the coordinator, and what it wants done.
+//! The coordinator's input events and output effects.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -15,49 +15,49 @@ use crate::progress::Progress;
 pub struct Now {
     /// Monotonic milliseconds.
     pub millis: u64,
-    /// Unix seconds, for the record.
+    /// Unix seconds, for timestamps in the job log.
     pub unix: i64,
 }
 
-/// How long each wait may take, in milliseconds.
+/// Timeouts, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timeouts {
-    /// For all agencies of the roster to be there and accept.
+    /// Time for all agencies of the roster to connect and accept.
     pub gather: u64,
-    /// For one step of the protocol without training.
+    /// Time for one step of the protocol without training.
     pub step: u64,
-    /// For training and upload.
+    /// Time for training and upload.
     pub train: u64,
-    /// For enough agencies to come back.
+    /// Time for enough agencies to reconnect.
     pub rejoin: u64,
 }
 
-/// What the driver gives a coordinator for as long as it lives.
+/// The resources and settings that a driver provides for a coordinator's lifetime.
 #[derive(Debug, Clone)]
 pub struct Setup {
     /// The aggregator's signing key.
     pub identity: Arc<Identity>,
-    /// How long each wait may take.
+    /// The protocol timeouts.
     pub timeouts: Timeouts,
-    /// Room for the model and for unfinished uploads. Only the sum has to be in memory.
+    /// Scratch space for the model and for unfinished uploads. Only the sum has to be in memory.
     pub scratch: Scratch,
 }
 
-/// How much of the machine a job may use.
+/// Resource limits for a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capacity {
     /// Threads that unmask and hash.
     pub threads: NonZeroUsize,
-    /// Nodes that upload at a time: every unfinished upload is kept in scratch space. Where uploads stall,
-    /// up to three times as many have a turn in the end.
+    /// The number of concurrent uploads, each of which is kept in scratch space until it is complete. If uploads stall,
+    /// up to three times as many are admitted.
     pub uploads: NonZeroUsize,
-    /// More nodes than that upload at a time as long as their vectors together have at most so many bytes: every batch of
-    /// turns costs a round trip.
+    /// More nodes may upload concurrently while their vectors total at most this many bytes, because each batch of
+    /// uploads costs a round trip.
     pub short_bytes: u64,
 }
 
 impl Capacity {
-    /// Nodes that upload a vector of so many bytes at a time.
+    /// Returns the number of concurrent uploads for vectors of this size.
     pub fn uploads_of(&self, bytes: u64) -> NonZeroUsize {
         let fit = usize::try_from(self.short_bytes / bytes.max(1)).unwrap_or(usize::MAX);
         NonZeroUsize::new(fit).map_or(self.uploads, |fit| fit.max(self.uploads))
@@ -70,47 +70,47 @@ impl Default for Capacity {
     }
 }
 
-/// What a node says it still has of this job.
+/// The progress in this job that a node reports on connecting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Resume {
     /// Secure rounds its state has applied; `None` if it does not know the job.
     pub completed: Option<u32>,
     /// The epoch whose keys it holds.
     pub epoch: Option<u32>,
-    /// Context of an attempt whose masked vector it still has: the upload can go on where the
+    /// Context of an attempt whose masked vector it still has: the upload can resume where the
     /// session broke.
     pub upload: Option<[u8; 32]>,
 }
 
-/// What a node's refusal means for the job.
+/// The effect of a node's refusal on the job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    /// It is still in another job, or has had too many of late: it is asked again after a while.
+    /// The node is in another job or has reached its rate limit. The offer is repeated later.
     Busy,
-    /// It may take part later, in the same session: somebody has yet to approve the job, or the hour is to come.
+    /// The node defers the job, pending an approval or its operating hours, and may accept later in the same session.
     NotYet,
-    /// For good, and the reason is its own alone: the others go on without it, if they are enough.
+    /// A permanent refusal for a reason local to the node. The others continue without it if they are enough.
     Unable,
-    /// For good.
+    /// A permanent refusal.
     Final,
 }
 
-/// Something happened.
+/// An input to the coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// An agency's session is there.
+    /// A node has connected.
     Connected(NodeIndex, Resume),
-    /// Its session is gone.
+    /// A node has disconnected.
     Disconnected(NodeIndex),
-    /// It takes part.
+    /// A node accepted the offer.
     Accepted(NodeIndex),
-    /// It does not, for this reason.
+    /// A node refused or deferred the offer.
     Refused(NodeIndex, Refusal, RefusalReason),
     /// A frame of the secure-aggregation protocol.
     Secagg(NodeIndex, Bytes),
-    /// It is still computing for the running attempt.
+    /// A node is still computing for the running attempt.
     Computing(NodeIndex),
-    /// It gave up an attempt.
+    /// A node abandoned an attempt.
     Reported {
         /// The node.
         node: NodeIndex,
@@ -123,33 +123,34 @@ pub enum Event {
         /// The reason, from the fixed list.
         text: String,
     },
-    /// The driver ends the job, with this text. The end counts as [`EndReason::Other`] here; the driver keeps its own reason.
+    /// The driver ends the job, with this text. The end is recorded as [`EndReason::Other`] here; the driver keeps its
+    /// own reason.
     Cancelled(String),
-    /// Time passes.
+    /// A timer tick, on which deadlines are checked.
     Tick,
 }
 
-/// What must be durable before the effects that follow.
+/// The data that must be durable before the following effects run.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct DurableUpdate {
-    /// Entries of the round record.
+    /// New entries of the job log.
     pub entries: Vec<Entry>,
-    /// What to go on from after a restart.
+    /// The encoded snapshot from which the job resumes after a restart.
     pub snapshot: Option<Vec<u8>>,
     /// A certified round: its number, the sum's packed lanes, the new state, the certificate.
     pub certified: Option<Certified>,
-    /// For `status`.
+    /// The progress that `status` shows.
     pub progress: Option<Progress>,
-    /// The job is over: whether all rounds are certified, and why not.
+    /// Set when the job has ended: whether all rounds are certified, and the reason.
     pub finished: Option<(bool, String)>,
     /// The typed reason that belongs to `finished`.
     pub end_reason: Option<EndReason>,
-    /// Head of the record after a step that nobody may take back: every agency is told it, signed, once
-    /// the step is durable and not before.
+    /// The head of the job log after an irreversible step. It is signed and sent to every agency, but only once the
+    /// step is durable.
     pub checkpoint: Option<Head>,
 }
 
-/// The lasting outcome of a round.
+/// The durable outcome of a certified round.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Certified {
     /// The round.
@@ -162,7 +163,7 @@ pub struct Certified {
     pub certificate: Vec<u8>,
 }
 
-/// Something to be done, in this order.
+/// An action for the driver. Effects must be carried out in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
     /// Make durable, in one transaction. If that fails the driver stops.
@@ -173,7 +174,7 @@ pub enum Effect {
     Secagg(NodeIndex, Bytes),
     /// Send the newest certified state and its certificate to a node that missed rounds.
     State {
-        /// To whom.
+        /// The recipient.
         node: NodeIndex,
         /// Rounds that the state has applied.
         completed: u32,
@@ -184,17 +185,17 @@ pub enum Effect {
     },
     /// Send the state that the job starts from, which is another job's, to a node that may not have it.
     Start(NodeIndex),
-    /// Tell a node why it sits out.
+    /// Tell a node why it is excluded from rounds.
     Idle(NodeIndex, String),
     /// Close a node's session, with the reason.
     Disconnect(NodeIndex, String),
     /// Tell a node that the job is over, if it has a session.
     End {
-        /// To whom.
+        /// The recipient.
         node: NodeIndex,
         /// Whether all rounds are certified.
         complete: bool,
-        /// Why not.
+        /// The reason for the end.
         reason: String,
         /// Certificate of the newest certified state, if there is one.
         certificate: Option<Vec<u8>>,
@@ -203,7 +204,7 @@ pub enum Effect {
     Finished {
         /// Whether all rounds are certified.
         complete: bool,
-        /// Why not.
+        /// The reason for the end.
         reason: String,
     },
     /// A line for the operator's log.

@@ -1,4 +1,4 @@
-//! Before a job has a manifest: waiting until every agency it names is there with its dataset.
+//! The stage before a job has a manifest: waiting until all its agencies are connected and offer the dataset.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -7,33 +7,34 @@ use tributary_job::Version;
 use tributary_job::manifest::{MANIFEST_VERSION, Manifest, RosterEntry};
 use tributary_job::spec::JobSpec;
 
-/// Collects what the manifest needs.
+/// Collects the agencies' record counts and versions for the manifest.
 #[derive(Debug, Clone)]
 pub struct Gathering {
     spec: JobSpec,
     declared: BTreeMap<String, Present>,
-    /// Whether the job goes on from another's model.
+    /// Whether the job continues another job's model.
     goes_on: bool,
-    /// [`Version::needs_room`] of those who are there. Asked several times a second, and takes a plan to answer.
+    /// Caches [`Version::needs_room`] for the connected agencies. It is needed several times a second, and computing it
+    /// derives a plan.
     needs_room: OnceLock<bool>,
 }
 
-/// What an agency that is there says about itself.
+/// The values that a connected agency declares.
 #[derive(Debug, Clone, Copy)]
 struct Present {
     records: u64,
-    /// The newest version of the manifest that it knows.
+    /// The newest manifest version that the agency supports.
     knows: u32,
 }
 
 impl Gathering {
-    /// For a validated specification.
+    /// Starts gathering for a validated specification.
     pub fn new(spec: JobSpec) -> Self {
         let needs_room = OnceLock::new();
         Self { spec, declared: BTreeMap::new(), goes_on: false, needs_room }
     }
 
-    /// For a job that goes on from another's model. Whoever takes the manifest puts in from which.
+    /// Marks the job as continuing another job's model. The caller must set the manifest's `start`.
     #[must_use]
     pub fn going_on(self) -> Self {
         Self { goes_on: true, ..self }
@@ -44,8 +45,8 @@ impl Gathering {
         &self.spec
     }
 
-    /// An agency is there, declares so many records for the job's dataset, and knows the manifest up to this
-    /// version; 0 is what software says that knows the first alone.
+    /// Records that an agency is connected, with its declared record count and newest manifest version. Software that
+    /// supports only version 1 reports 0.
     pub fn present(&mut self, agency: &str, declared_records: u64, manifest_version: u32) {
         if declared_records > 0 && self.spec.agencies.iter().any(|a| a == agency) {
             let knows = manifest_version.clamp(1, MANIFEST_VERSION);
@@ -57,7 +58,8 @@ impl Gathering {
         }
     }
 
-    /// Agencies whose software does not know the version under which this job's promise holds, once nobody is missing.
+    /// Returns the agencies whose software lacks the manifest version that this job's guarantees need. The result is
+    /// final once no agency is missing.
     pub fn outdated(&self) -> Vec<&str> {
         let least = match self.goes_on {
             _ if self.lacks_room() => Version::WITH_ROOM,
@@ -68,7 +70,7 @@ impl Gathering {
         self.declared.iter().filter(|(_, p)| old(p)).map(|(agency, _)| agency.as_str()).collect()
     }
 
-    /// Whether somebody's software has no room for counts that decide about the model.
+    /// Whether an agency's software lacks the lane headroom for counts on which the model depends.
     fn lacks_room(&self) -> bool {
         let needs_room = || {
             let declared = |agency: &String| Some(self.declared.get(agency)?.records);
@@ -79,19 +81,19 @@ impl Gathering {
         self.declared.values().any(is_old) && *self.needs_room.get_or_init(needs_room)
     }
 
-    /// What the software of those would do, for whoever waits for them.
+    /// Describes what the outdated agencies' software would do, for the wait message.
     pub fn if_outdated(&self) -> &'static str {
         if self.lacks_room() {
             return Version::BEFORE_ROOM;
         }
-        // What a job needs besides is known to newer software alone.
+        // Report the job's other requirements instead if they need at least as new a version.
         match self.goes_on && Version::least_for(&self.spec) < Version::GOING_ON {
             true => Version::BEFORE_GOING_ON,
             false => Version::if_outdated(&self.spec),
         }
     }
 
-    /// An agency went away.
+    /// Records that an agency has disconnected.
     pub fn absent(&mut self, agency: &str) {
         self.declared.remove(agency);
     }
@@ -102,8 +104,8 @@ impl Gathering {
         self.spec.agencies.iter().filter(there).map(String::as_str).collect()
     }
 
-    /// The manifest, once nobody is missing, of the newest version that all know and that such a job has. `key_of`
-    /// gives an agency's signing key in hex.
+    /// Builds the manifest once no agency is missing, in the newest version that all support and that applies to the
+    /// job. `key_of` returns an agency's signing key in hex.
     pub fn manifest(
         &self,
         key_of: impl Fn(&str) -> Option<String>,
@@ -145,12 +147,12 @@ mod tests {
 
     const JOB: &str = include_str!("../../../simulations/scenarios/demo/flights.toml");
 
-    /// All agencies are there; the first one knows the manifest up to the version `last`.
+    /// Connects all agencies. The first supports manifest versions up to `last`.
     fn gathered(gathering: Gathering, last: u32) -> Gathering {
         declaring(100, gathering, last)
     }
 
-    /// The same if each has declared so many records.
+    /// Connects all agencies, each declaring `records` records.
     fn declaring(records: u64, mut gathering: Gathering, last: u32) -> Gathering {
         for (i, agency) in gathering.spec().agencies.clone().iter().enumerate() {
             gathering.present(agency, records, if i == 0 { last } else { 99 });
@@ -168,7 +170,7 @@ mod tests {
         let spec = JobSpec::from_toml(JOB).unwrap();
         let fresh = |last| gathered(Gathering::new(spec.clone()), last);
         assert_eq!([0, 1, 2, 3, 4, 9].map(|last| version(&fresh(last))), [1, 1, 2, 3, 3, 3]);
-        // It names an epsilon, and takes less noise for it where everybody knows how.
+        // The job specifies an epsilon, which needs less noise if all agencies support manifest version 11.
         assert_eq!([10, 11].map(|last| version(&fresh(last))), [3, 11]);
         assert!(fresh(3).outdated().is_empty());
         let next = |last| gathered(Gathering::new(spec.clone()).going_on(), last);
@@ -199,8 +201,8 @@ mod tests {
         spec
     }
 
-    /// With older software figures of its evaluation may be wrong, which is said where it may have happened, and it runs
-    /// all the same.
+    /// With older software the job still runs, but its evaluation figures may be wrong, which is reported where it may
+    /// have happened.
     #[test]
     fn only_a_job_whose_counts_need_it_asks_for_the_version_that_makes_room() {
         let text = JOB.replace("kind = \"numeric\"", "kind = \"numeric\"\nscaling = \"unit\"");
@@ -211,7 +213,7 @@ mod tests {
         assert!(with(5_000_000, 3).outdated().is_empty());
     }
 
-    /// Standardised by counts that were cut off, its columns would be useless, and its cost would be charged.
+    /// Standardising by truncated counts would make the columns useless, while the cost would still be charged.
     #[test]
     fn a_job_waits_for_whoever_would_spoil_its_model() {
         let spec = of_many(JOB);

@@ -1,9 +1,8 @@
-//! The coordinator of a job: who takes part, which round runs, what is waited for.
+//! The coordinator of a job: a state machine that selects the participants and runs the rounds.
 //!
-//! IO-free: `handle(now, event) -> effects`. No socket, clock, file or random source in here; the
-//! daemon and the simulator drive the same code. Effects come in order, and a driver carries out
-//! each before the next: what is persisted comes before what is sent because of it. [`bridge`] turns effects into frames
-//! and frames into events.
+//! It performs no IO: `handle(now, event) -> effects`. It has no socket, clock, file or random source, so the daemon
+//! and the simulator drive the same code. A driver must complete each effect before the next, so that state is
+//! persisted before any message that depends on it is sent. [`bridge`] converts effects to frames and frames to events.
 
 pub mod attempts;
 pub mod bridge;

@@ -1,8 +1,9 @@
-//! The order in which training jobs reserve budget and memory at nodes, and what the driver does where nodes cannot follow it.
+//! The order in which training jobs reserve budget and memory at nodes, and what the driver does where nodes cannot
+//! follow it.
 //!
-//! Offers carry a rank, and a node makes a job that has not begun give way to one of a lower rank. Nodes of earlier releases
-//! ignore ranks, so jobs can still wait for each other there: [`find_deadlock`] names the one to end. Must not know: sessions,
-//! clocks and the store.
+//! Offers carry a rank, and a node makes a job that has not begun give way to one of a lower rank. Nodes of earlier
+//! releases ignore ranks, so jobs can still wait for each other there: [`find_deadlock`] names the one to end. This
+//! module must stay independent of sessions, clocks and the store.
 
 use std::collections::BTreeSet;
 
@@ -21,14 +22,14 @@ pub fn rank(place: i64, submitted_at: i64) -> u64 {
     (place << TIME_BITS) | submitted_at.clamp(0, (1 << TIME_BITS) - 1).unsigned_abs()
 }
 
-/// What a training job holds at its agencies, and what it waits for there.
+/// The agencies at which a training job holds resources or waits for them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Claim {
     /// Rank and hash. The lower one goes first.
     pub order: (u64, [u8; 32]),
     /// All of its agencies.
     pub agencies: Vec<String>,
-    /// Whether it is past the offer. Then it holds room at all of its agencies until it ends.
+    /// Whether it is past the offer. Then it holds resources at all of its agencies until it ends.
     pub has_begun: bool,
     /// Agencies that have accepted the offer.
     pub accepted: Vec<String>,
@@ -60,12 +61,12 @@ pub struct Deadlock {
     pub younger: usize,
     /// That older job.
     pub older: usize,
-    /// Where it needs the room.
+    /// The agency at which the older job is blocked.
     pub agency: String,
 }
 
-/// Finds jobs that only each other keep from beginning. Answers may be out of date, so the driver offers the blocked jobs again
-/// and ends the younger one only if the deadlock is still there afterwards.
+/// Finds jobs that are blocked only by each other. Answers may be out of date, so the driver offers the blocked jobs
+/// again and ends the younger one only if the deadlock is still there afterwards.
 pub fn find_deadlock(claims: &[Claim]) -> Option<Deadlock> {
     let all = || claims.iter().enumerate();
     let mut blocked: BTreeSet<usize> = (0..claims.len()).collect();
@@ -127,7 +128,7 @@ mod tests {
             (&[("a", "b"), ("b", "a"), ("c", "ab")], Some(1)),
             // The younger job waits for a data steward, and has a deadline.
             (&[("a", "b"), ("b", "")], None),
-            // A third job may be what takes the room.
+            // A third job may be holding the capacity.
             (&[("b", ""), ("a", "b"), ("b", "a")], None),
             // Busy for a reason of the node's own.
             (&[("a", "c"), ("b", "c")], None),

@@ -1,4 +1,4 @@
-//! Progress of a job, as `status` shows it: what runs, what is waited for, who is missing.
+//! A job's progress, as `status` shows it.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use tributary_wire::reasons::{AgencyRefusal, PauseReason, ignore_unknown};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JobPhase {
-    /// Agencies look at the offer.
+    /// Agencies are considering the offer.
     #[default]
     Offering,
     /// Agencies agree on the epoch's keys.
@@ -18,7 +18,7 @@ pub enum JobPhase {
     Round,
     /// Between two attempts: [`Progress::pause`] says why.
     Waiting,
-    /// Over.
+    /// The job has ended.
     Ended,
 }
 
@@ -26,7 +26,7 @@ pub enum JobPhase {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Progress {
-    /// Where the job stands.
+    /// The current phase.
     pub phase: JobPhase,
     /// The running step of the round's protocol, in words.
     pub step: String,
@@ -39,7 +39,7 @@ pub struct Progress {
     pub rounds: u32,
     /// Attempt of the running round, from 0.
     pub attempt: u16,
-    /// Agencies that somebody waits for.
+    /// Agencies that the current step is waiting for.
     pub waiting_for: Vec<String>,
     /// Agencies without a session.
     pub missing: Vec<String>,

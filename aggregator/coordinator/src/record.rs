@@ -1,18 +1,17 @@
-//! What the round record says: one body per kind of entry. Public values only.
+//! The entries of the job log, with one body type per kind. They contain only public values.
 
 use serde::{Deserialize, Serialize};
 use tributary_job::{AttemptKind, Summands};
 
 /// Kind of the first entry: the manifest in full.
 pub const KIND_MANIFEST: &str = "manifest";
-/// Kind of the second entry of a simulation in which nothing was masked and nobody signed: its sums are stated, not
-/// certified.
+/// Kind of the second entry of a simulation without masking or signatures, whose sums are not certified.
 pub const KIND_UNMASKED: &str = "unmasked";
 /// Kind of an epoch's entry.
 pub const KIND_EPOCH: &str = "epoch";
 /// Kind of a certified round.
 pub const KIND_ROUND: &str = "round";
-/// Kind of an attempt that opened nothing lasting.
+/// Kind of an aborted attempt.
 pub const KIND_ABORT: &str = "attempt-aborted";
 /// Kind of an agency's own report or of a fault it is blamed for.
 pub const KIND_AGENCY: &str = "agency";
@@ -32,11 +31,11 @@ pub struct RoundEntry {
     pub attempt_kind: AttemptKind,
     /// `statistics` or `training`.
     pub operation: String,
-    /// Agencies that were asked.
+    /// Agencies that were invited.
     pub cohort: Vec<String>,
     /// Agencies whose vectors are in the sum.
     pub survivors: Vec<String>,
-    /// Agencies asked that are not.
+    /// Invited agencies whose vectors are not in the sum.
     pub dropped: Vec<String>,
     /// Context, hex.
     pub ctx: String,
@@ -59,7 +58,7 @@ pub struct RoundEntry {
 }
 
 impl RoundEntry {
-    /// What the round's sum consists of.
+    /// Returns the attempt kind and survivor count of the round's sum.
     #[must_use]
     pub fn summands(&self) -> Summands {
         Summands { kind: self.attempt_kind, survivors: self.survivors.len() }
@@ -70,7 +69,7 @@ fn is_tolerant(kind: &AttemptKind) -> bool {
     *kind == AttemptKind::Tolerant
 }
 
-/// An attempt without a lasting result.
+/// An aborted attempt.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AbortEntry {
@@ -78,22 +77,22 @@ pub struct AbortEntry {
     pub round: u32,
     /// Attempt.
     pub attempt: u16,
-    /// Agencies that were asked.
+    /// Agencies that were invited.
     pub cohort: Vec<String>,
     /// Agencies that let a deadline pass.
     pub late: Vec<String>,
     /// Agencies that left or gave up after others may have charged for the attempt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gone: Vec<String>,
-    /// Why.
+    /// The reason for the abort.
     pub reason: String,
-    /// Whether no agency can have paid for it: it ended before the upload grant, or was empty. Records of manifest versions
-    /// up to 12 never say so.
+    /// Whether no agency can have paid for it: it ended before the upload grant, or was empty. It is never set for
+    /// manifest versions up to 12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unpaid: bool,
 }
 
-/// Something about one agency.
+/// A report by an agency, or an incident attributed to it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AgencyEntry {
@@ -101,12 +100,12 @@ pub struct AgencyEntry {
     pub round: u32,
     /// The agency.
     pub agency: String,
-    /// `report` (its own words from the fixed list), `fault`, `evicted`, `refused`, or `left` (its
+    /// `report` (the agency's reason, from the fixed list), `fault`, `evicted`, `refused`, or `left` (its
     /// session ended while keys were agreed on).
     pub what: String,
     /// Details.
     pub text: String,
-    /// Signed messages, hex, that prove it to anybody who has the roster; where there can be any.
+    /// Hex-encoded signed messages that prove the incident to anyone with the roster, if such proof exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence: Option<String>,
 }

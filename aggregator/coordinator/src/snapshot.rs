@@ -1,4 +1,4 @@
-//! What a coordinator needs, beside manifest and state, to go on after a restart.
+//! The data that a coordinator needs, besides the manifest and the state, to resume after a restart.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub struct Snapshot {
     pub transcript: Option<String>,
     /// Its joint coin, hex, once its keys are agreed.
     pub coin: Option<String>,
-    /// Who holds its keys, by index in the roster.
+    /// Roster indices of the nodes that hold the epoch's keys.
     pub epoch_members: Vec<u16>,
     /// Certified rounds.
     pub completed: u32,
@@ -25,19 +25,18 @@ pub struct Snapshot {
     pub next_attempt: u16,
     /// Attempts of all rounds so far.
     pub spent: u32,
-    /// Head of the record.
+    /// The head of the job log.
     pub head: Head,
-    /// Head of the record after the newest step that nobody may take back: what agencies have been
-    /// told, signed.
+    /// The head of the job log after the latest irreversible step, as signed and sent to the agencies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<Head>,
-    /// Who is out of the job and why, by index in the roster.
+    /// The reason for each exclusion from the job, by roster index.
     #[serde(default)]
     pub excluded: BTreeMap<u16, String>,
-    /// How often who broke the protocol, by index in the roster.
+    /// The number of protocol violations, by roster index.
     #[serde(default)]
     pub evictions: BTreeMap<u16, u8>,
-    /// What the kind of the next attempt depends on.
+    /// The history that determines the kind of the next attempt.
     #[serde(default, skip_serializing_if = "AttemptPolicy::is_initial")]
     pub attempt_policy: AttemptPolicy,
 }

@@ -1,4 +1,4 @@
-//! All integration tests of this crate as one program: each program more is linked by itself.
+//! All integration tests of this crate in one program, because each additional program costs a link step.
 
 mod approval;
 mod attempts;

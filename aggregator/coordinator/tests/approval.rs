@@ -1,4 +1,4 @@
-//! Agencies that do not take part yet: somebody has to approve the job, or the hour has to come.
+//! Tests of agencies that defer a job for an approval or their operating hours.
 
 use crate::common;
 
@@ -14,7 +14,7 @@ fn not_yet(i: u16, why: &str) -> Event {
     Event::Refused(NodeIndex(i), Refusal::NotYet, parse_refusal(why))
 }
 
-/// Everybody is there and accepts, but one whose answer is this.
+/// Connects all agencies. One defers with this reason, and the others accept.
 fn with_one_waiting(why: &str) -> Federation {
     let mut f = Federation::new();
     for i in [0, 1, 2, 3] {

@@ -57,7 +57,7 @@ fn an_agency_that_never_comes_is_named() {
     assert!(!complete && reason.ends_with("missing: e"), "{reason}");
 }
 
-/// Whatever moment an agency is lost at, its round ends without it, and it is back in a later one.
+/// Whenever an agency disconnects, the round completes without it, and it rejoins a later one.
 #[test]
 fn a_lost_agency_is_named_and_comes_back() {
     let mut lost_in_a_round = 0;
@@ -120,7 +120,7 @@ fn too_few_agencies_are_waited_for_and_then_named() {
     assert_eq!(f.entries(KIND_END)[0]["complete"], false);
 }
 
-/// The coordinator is killed at every moment; the job goes on from what it had persisted, and no
+/// The coordinator is killed at every moment; the job resumes from what it had persisted, and no
 /// attempt number is ever used twice.
 #[test]
 fn a_killed_coordinator_goes_on_where_it_was() {
@@ -175,7 +175,7 @@ fn a_cancelled_job_ends_at_once() {
     assert_eq!(f.finished, Some((false, "cancelled by the operator".into())));
 }
 
-/// However long the pause before the next attempt may be: it is for those who are still missing.
+/// The pause before the next attempt, however long, serves only agencies that are still missing.
 #[test]
 fn the_rounds_go_on_at_once_when_everybody_is_back() {
     let mut f = Federation::new();
@@ -190,7 +190,7 @@ fn the_rounds_go_on_at_once_when_everybody_is_back() {
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
 }
 
-/// Messages that move nothing buy no time: a member cannot hold a round open by talking.
+/// Messages without progress do not extend a deadline, so a node cannot keep a round open with them.
 #[test]
 fn talking_without_progress_does_not_renew_a_deadline() {
     let mut f = Federation::new();

@@ -1,4 +1,4 @@
-//! Who is asked, with which state, and who is out of the job.
+//! Tests of cohort selection, state transfer and exclusion.
 
 use crate::common;
 
@@ -43,7 +43,7 @@ fn unable(i: u16) -> Event {
     Event::Refused(NodeIndex(i), Refusal::Unable, parse_refusal(reason))
 }
 
-/// Everybody has the offer, and these answer that they cannot read their data.
+/// Offers the job to all agencies. `nodes` answer that they cannot read their data.
 fn with_trouble_at(mut f: Federation, nodes: &[u16]) -> Federation {
     let fine = (0..5).filter(|i| !nodes.contains(i));
     fine.for_each(|i| f.connect(usize::from(i)));
@@ -79,7 +79,7 @@ fn it_has_its_trouble_alone_only_as_long_as_the_others_are_enough() {
     assert!(!complete && reason.starts_with("d refuses the job: schema-mismatch"), "{reason}");
 }
 
-/// Every agency would refuse to take part with a part of the roster.
+/// Without noise, every agency refuses a cohort that is smaller than the roster.
 #[test]
 fn without_noise_a_job_begins_with_everybody_or_not_at_all() {
     for f in [Federation::new(), Federation::newest()] {
@@ -121,7 +121,7 @@ fn nodes_that_missed_rounds_share_one_copy_of_the_state() {
     assert_eq!(ours[0].1.as_ptr(), ours[1].1.as_ptr());
 }
 
-/// Two different signed answers are proof: no second and third chance.
+/// Two conflicting signed answers prove a fault, so the agency is excluded immediately.
 #[test]
 fn a_proven_fault_excludes_at_once_and_a_restart_does_not_change_that() {
     let mut f = in_round_one();
@@ -160,10 +160,10 @@ fn three_faults_exclude_also_across_restarts() {
     let back = |f: &mut Federation| {
         f.restart();
         f.connect_all();
-        // Five sessions, five answers: the next attempt begins, with everybody who may.
+        // After five sessions and five answers, the next attempt starts with all eligible agencies.
         f.run(10);
     };
-    // Two in attempts that come to no end, one in the next round.
+    // Two faults in attempts that do not complete, and one in the next round.
     garbage(&mut f);
     f.run(10);
     back(&mut f);
@@ -191,7 +191,7 @@ fn a_refusal_of_a_node_that_is_not_there_says_nothing() {
     assert_eq!(f.finished, None);
     f.connect_all();
     f.run_to_round(1);
-    // Once it is out, it is out: nothing more is written about it.
+    // Nothing more is logged about an excluded agency.
     f.event(refusal(2));
     f.connect(2);
     f.event(refusal(2));
@@ -222,7 +222,7 @@ fn a_job_that_too_few_are_left_for_names_who_is_out_and_why() {
     assert!(!complete && reason.ends_with(expected), "{reason}");
 }
 
-/// It may have kept the job and be unable to go on with it: then it refuses every other one until this one is over.
+/// The node may still hold the job without being able to continue it, and then refuses all others until this one ends.
 #[test]
 fn an_agency_that_is_out_of_the_job_or_busy_hears_its_end() {
     for refusal in [Refusal::Final, Refusal::Busy] {
@@ -230,7 +230,7 @@ fn an_agency_that_is_out_of_the_job_or_busy_hears_its_end() {
         let reason = "the stored state of this job cannot be resumed here";
         f.event(Event::Refused(NodeIndex(2), refusal, parse_refusal(reason)));
         f.run(ALL);
-        // Its session is there: nobody has to look after its line.
+        // The agency is still connected, so it is not reported as missing.
         let progress = f.coordinator.progress();
         assert!(progress.missing.is_empty(), "{refusal:?}");
         assert!(progress.sits_out["c"].contains(reason), "{refusal:?}");
@@ -242,8 +242,7 @@ fn an_agency_that_is_out_of_the_job_or_busy_hears_its_end() {
     }
 }
 
-/// A node that gave the attempt up has no part in it; a frame that cannot be read is wrong all the
-/// same, and its sender cut off.
+/// A malformed frame is a fault, and closes the session, even if its sender has abandoned the attempt.
 #[test]
 fn garbage_of_a_node_that_is_gone_is_still_named() {
     let mut f = in_round_one();

@@ -1,4 +1,4 @@
-//! A job that goes on from another one's model: everybody has it before the first round, whoever dies meanwhile.
+//! Tests that every node has the predecessor's model before a continuing job's first round, despite crashes.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -46,7 +46,7 @@ fn the_next_job_begins_with_the_model_of_the_last_and_everybody_is_sent_it_once(
     assert!(f.nodes.iter().all(|node| *node.state() == f.coordinator.state().whole().unwrap()));
 }
 
-/// Whoever comes back before the first round is certified may have lost it on the way.
+/// A node that reconnects before the first round is certified may have lost the model.
 #[test]
 fn it_is_sent_again_to_whoever_was_away_and_after_a_crash_of_the_aggregator() {
     let old = cancelled();

@@ -23,7 +23,7 @@ fn the_running_attempt_ends_and_the_next_one_begins_when_the_job_may_go_on() {
     f.run(ALL);
     assert!(f.coordinator.rests());
     assert_eq!((f.coordinator.state().completed, f.coordinator.last_attempt()), (2, 7));
-    // However long it takes, nobody is late.
+    // No agency times out while the job is held.
     for _ in 0..5 {
         f.pass(TIMEOUTS.rejoin);
     }

@@ -1,4 +1,4 @@
-//! The key agreement with agencies that leave, lie or say nothing.
+//! Tests of the key agreement with agencies that disconnect, cheat or stay silent.
 
 use crate::common;
 
@@ -15,7 +15,7 @@ fn names(value: &serde_json::Value) -> Vec<&str> {
     value.as_array().unwrap().iter().map(|v| v.as_str().unwrap()).collect()
 }
 
-/// Connects everybody and stops in the middle of the first key agreement.
+/// Connects all agencies and stops in the middle of the first key agreement.
 fn in_keying() -> Federation {
     let mut f = Federation::new();
     f.connect_all();
@@ -63,10 +63,10 @@ fn an_agency_that_leaves_again_and_again_does_not_keep_the_others_from_beginning
     let left = |f: &Federation| {
         let entries = f.entries(KIND_AGENCY);
         assert!(entries.iter().all(|e| e["agency"] == "d" && e["what"] == "left"));
-        assert!(entries.iter().all(|e| e["text"] == "left while keys were agreed on"));
+        assert!(entries.iter().all(|e| e["text"] == "left during key agreement"));
         entries.len()
     };
-    // The fourth time, and often: it is written down once.
+    // From the fourth disconnection on, the event is logged only once.
     for _ in 0..3 {
         f.disconnect(3);
         f.connect(3);
@@ -87,7 +87,7 @@ fn a_liar_in_the_key_agreement_is_out_and_nobody_waits_for_it_again() {
     let said = f.entries(KIND_AGENCY);
     assert_eq!((said[0]["agency"].as_str(), said[0]["what"].as_str()), (Some("e"), Some("fault")));
     assert_eq!(said.len(), 1, "its session ends, which is not leaving");
-    // Another one leaves: the new epoch begins without the liar, who is not even there.
+    // Another agency leaves. The new epoch starts without the cheating agency, which is also disconnected.
     f.disconnect(2);
     f.run(ALL);
     assert_eq!(f.coordinator.progress().waiting_for, ["c"]);
@@ -127,7 +127,7 @@ fn epochs_are_not_tried_for_ever() {
     }
     f.pass(TIMEOUTS.step);
     let (complete, reason) = f.finished.unwrap();
-    assert!(!complete && reason.starts_with("no agreement on keys"), "{reason}");
+    assert!(!complete && reason.starts_with("key agreement failed"), "{reason}");
 }
 
 #[test]
@@ -138,5 +138,5 @@ fn with_too_few_left_there_is_no_other_epoch() {
     f.run(ALL);
     f.pass(TIMEOUTS.step);
     let (complete, reason) = f.finished.unwrap();
-    assert!(!complete && reason.starts_with("no agreement on keys"), "{reason}");
+    assert!(!complete && reason.starts_with("key agreement failed"), "{reason}");
 }

@@ -1,4 +1,5 @@
-//! A coordinator holds the packed sum and a few chunks, and all else that is as long as the model lies in scratch space.
+//! Tests that a coordinator keeps only the packed sum and a few chunks in memory, and all other model-sized data in
+//! scratch space.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -29,7 +30,7 @@ fn four_unfinished_uploads_a_dropout_and_the_step_take_the_sum_and_a_few_chunks(
         f.nodes[i].hold = None;
         assert!(f.release(i));
     }
-    // All chunks of the last one are there, and have to leave the sum again.
+    // All chunks of the last node have arrived, and must be subtracted from the sum again.
     assert!(!f.nodes[4].held.is_empty());
     f.disconnect(4);
     f.pass(TIMEOUTS.train);

@@ -1,4 +1,4 @@
-//! Sessions that break in the middle of an upload, agencies that are further than the aggregator, and
+//! Sessions that break in the middle of an upload, agencies that are ahead of the aggregator, and
 //! a service that is asked to stop.
 
 #![allow(clippy::unwrap_used)]
@@ -22,7 +22,7 @@ fn names(value: &serde_json::Value) -> Vec<&str> {
     value.as_array().unwrap().iter().map(|v| v.as_str().unwrap()).collect()
 }
 
-/// Two chunks of a's vector have arrived, and everybody else's.
+/// Runs until two chunks of agency `a`'s vector, and all other vectors, have arrived.
 fn in_the_middle_of_an_upload() -> Federation {
     let mut f = Federation::with_hidden(WIDE);
     f.connect_all();
@@ -119,14 +119,14 @@ fn a_few_that_say_they_are_ahead_sit_out_and_more_hold_the_job_with_the_reason()
     f.run(ALL);
     f.pass(10 * TIMEOUTS.rejoin);
     let reason = f.coordinator.progress().step;
-    for words in ["restored from a backup", "up to 5 certified rounds, here 1", "Ahead are a, b"] {
+    for words in ["restored from a backup", "up to 5 certified rounds, here 1", "Agencies that are ahead: a, b"] {
         assert!(reason.contains(words), "{reason}");
     }
-    // With the newest state it goes on: no agency is told of an end.
+    // The job can resume from the latest state, so no agency is notified of an end.
     assert_eq!((f.finished.clone(), f.entries(KIND_END).len()), (None, 0));
     assert!(!f.coordinator.in_attempt());
 
-    // Only one comes back in time, and is ahead: it may be right, and an end would be for good.
+    // Only one agency reconnects in time, and it is ahead. It may be right, and ending the job would be irreversible.
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
@@ -178,7 +178,7 @@ fn without_noise_everybody_is_waited_for_and_waiting_uses_up_no_attempt() {
     let mut f = Federation::newest();
     f.connect_all();
     f.run_to_round(1);
-    // More often than a round may fail where attempts cost something.
+    // More failures than a round allows when attempts are charged.
     for _ in 0..5 {
         f.disconnect(2);
         f.run(ALL);

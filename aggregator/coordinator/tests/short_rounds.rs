@@ -1,4 +1,4 @@
-//! What a round of a short vector waits for, counted: round trips and durable steps.
+//! Counts the round trips and durable writes in a round with a short vector.
 
 #![allow(clippy::unwrap_used)]
 

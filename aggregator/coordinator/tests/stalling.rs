@@ -1,4 +1,4 @@
-//! Agencies that hold up an attempt: what buys time, who is late, and who goes on beside them.
+//! Tests of agencies that delay an attempt: deadline extensions, lateness and additional upload turns.
 
 use crate::common;
 
@@ -94,8 +94,8 @@ fn the_far_limit_grows_with_the_batches_of_uploads() {
     assert_eq!(names(&rounds[1]["survivors"]), ["a", "b", "c", "d", "e"]);
 }
 
-/// One turn and two for stalled ones: more than three vectors are never kept at a time, and those
-/// who never had a turn are not late.
+/// With one planned turn and two additional ones, at most three vectors are kept at a time. Nodes without a turn are
+/// not late.
 #[test]
 fn only_who_had_a_turn_is_late() {
     let mut f = Federation::new();
@@ -121,7 +121,7 @@ fn only_who_had_a_turn_is_late() {
     assert_done(&mut f);
 }
 
-/// An upload that goes on does not hide one that does not.
+/// A progressing upload does not mask a stalled one.
 #[test]
 fn every_stalled_turn_gives_one_more() {
     let mut f = Federation::with_hidden(WIDE);
@@ -182,7 +182,7 @@ fn a_certain_result_waits_for_one_step_only() {
     assert_eq!(names(&f.entries(KIND_ROUND)[1]["late"]), ["e"]);
 }
 
-/// With a large model a slower line may only need longer for the sum.
+/// With a large model, a slower link may simply need longer to fetch the sum.
 #[test]
 fn the_rest_gets_as_long_again_as_the_quorum_took() {
     let mut f = Federation::new();
@@ -199,7 +199,7 @@ fn the_rest_gets_as_long_again_as_the_quorum_took() {
     assert_eq!(f.coordinator.state().completed, 2);
 }
 
-/// Who is gone is no part of the quorum: the result is not certain yet.
+/// A node that has left does not count towards the quorum, so the result is not certain yet.
 #[test]
 fn a_result_without_its_quorum_gets_the_long_time() {
     let mut f = Federation::new();
@@ -238,7 +238,7 @@ fn who_leaves_after_the_grant_is_named_and_sits_out_the_next_attempt() {
     assert_eq!(names(&rounds[3]["cohort"]), ["a", "b", "c", "d", "e"]);
 }
 
-/// An attempt that cannot start uses up nobody's pause.
+/// An attempt that cannot start does not shorten a suspension.
 #[test]
 fn waiting_does_not_count_as_sitting_out() {
     let mut f = Federation::new();
@@ -254,7 +254,7 @@ fn waiting_does_not_count_as_sitting_out() {
     f.nodes[4].mute = false;
     f.disconnect(1);
     f.run(ALL);
-    // The late one would be asked now, for want of others, but even so there are too few.
+    // The late agency would now be invited for lack of others, but the cohort is still too small.
     f.pass(TIMEOUTS.step);
     assert_eq!(f.coordinator.progress().phase, JobPhase::Waiting);
     f.connect(0);
@@ -265,7 +265,7 @@ fn waiting_does_not_count_as_sitting_out() {
     assert_eq!(names(&rounds[2]["cohort"]), ["a", "b", "c", "d", "e"]);
 }
 
-/// However long one stalls: it gives one turn, and not one after the other.
+/// A stall grants one additional turn, however long it lasts.
 #[test]
 fn a_stalled_turn_gives_one_more_only_once() {
     let mut f = Federation::with_hidden(WIDE);
@@ -285,7 +285,8 @@ fn a_stalled_turn_gives_one_more_only_once() {
 
 #[test]
 fn a_node_that_is_still_computing_renews_the_deadline_up_to_a_limit() {
-    // Halves of the time for training that pass, who reports progress, and whether the round has gone on without node 0.
+    // Elapsed time in halves of the training timeout, the node that reports progress, and whether the round continues
+    // without node 0.
     for (halves, computing, goes_on) in [(30, 0, false), (4, 1, true), (42, 0, true)] {
         let mut f = Federation::new();
         f.connect_all();

@@ -1,4 +1,4 @@
-//! Evaluations on the way: a job ends early for everybody, and no crash moves or forgets a decision.
+//! Tests of early stopping: the job ends for all parties, and no crash changes or loses the decision.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -36,7 +36,7 @@ fn a_metric_that_stands_still_ends_the_job_for_everybody() {
     f.connect_all();
     f.run(ALL);
     ended_early(&f);
-    // Nobody was told: each node's own state says that no round follows.
+    // Each node derives from its own state that no round follows.
     let nodes = f.nodes.iter().map(|node| node.state());
     assert!(nodes.into_iter().all(|state| f.job.plan().next(state).is_none()));
 }
@@ -88,7 +88,7 @@ fn a_crash_between_the_last_evaluation_and_the_end_starts_no_further_round() {
 #[test]
 fn a_node_that_missed_evaluations_gets_them_with_the_state() {
     let mut f = Federation::with_lines(&STOPS.replace("patience = 2", "patience = 3"));
-    // An exact sum wants the whole roster, the coordinator does not: four go on alone.
+    // A noise-free sum needs the whole roster, but the coordinator does not enforce that here: four agencies continue.
     f.connect_all();
     f.run_to_round(1);
     f.disconnect(4);

@@ -1,7 +1,7 @@
-//! What the attempts of a record cost: how many releases of each kind are charged, and epsilon as
-//! the rounds went by.
+//! The privacy cost of the attempts in a job log: the charged releases by kind, and epsilon after each round.
 //!
-//! Counts every attempt that a node may have paid for, also those that opened nothing. Knows the record's counts and the plan's releases; no states, no models.
+//! Every attempt that a node may have paid for is counted, even if no sum was unmasked. This module uses only the log's
+//! counts and the plan's releases, not states or models.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,7 @@ use crate::record::Record;
 pub struct Charges(BTreeMap<Operation, u32>);
 
 impl Charges {
-    /// Counts the attempts of a record. Attempts are numbered, so that one which a crash of the
-    /// aggregator left without an entry is seen by the gap.
+    /// Counts the attempts in a job log. An attempt that a crash left without an entry shows as a gap in the numbering.
     pub fn of(record: &Record, plan: &Plan) -> Self {
         let mut charges = Self::default();
         for (round, attempts) in (0..).zip(attempts(record, plan)) {
@@ -27,17 +26,17 @@ impl Charges {
         charges
     }
 
-    /// Of all kinds.
+    /// Returns the number of charged attempts of all kinds.
     pub fn all(&self) -> u32 {
         self.0.values().sum()
     }
 
-    /// Each kind with its number.
+    /// Returns each kind with its number of attempts.
     pub fn by_kind(&self) -> impl Iterator<Item = (Operation, u32)> {
         self.0.iter().map(|(kind, attempts)| (*kind, *attempts))
     }
 
-    /// Past the last round it can only be the main kind that was tried.
+    /// Adds a round's attempts. Those after the last planned round count as the main kind.
     fn add(&mut self, round: u32, attempts: u32, plan: &Plan) {
         let operation = plan.operation(round).unwrap_or_else(|| plan.main());
         self.add_of(operation.operation, attempts);
@@ -49,7 +48,7 @@ impl Charges {
         }
     }
 
-    /// Of the kind that has this word.
+    /// Returns the number of attempts of the kind with this name.
     fn named(&self, kind: &str) -> u32 {
         Operation::named(kind).and_then(|kind| self.0.get(&kind)).copied().unwrap_or(0)
     }
@@ -60,9 +59,9 @@ impl Charges {
     }
 }
 
-/// Epsilon in the book after each round; empty in mode `none`.
+/// Returns the cumulative epsilon charged after each round. Empty in mode `none`.
 ///
-/// Taken at what the whole job leaves of delta, so that the last value is the statement's.
+/// It is evaluated at the delta that remains for the whole job, so that the last value matches the privacy statement.
 ///
 /// # Errors
 /// From the accountant.
@@ -72,7 +71,8 @@ pub fn epsilon_by_round(record: &Record, plan: &Plan) -> Result<Vec<f64>, DpErro
     by_round(plan, &job, delta, attempts(record, plan).into_iter().take(record.rounds.len()))
 }
 
-/// The same for a job that has not begun, if no round is repeated; about, because all of delta is taken.
+/// Estimates epsilon after each round of a job that has not started, assuming no retries. It is approximate because it
+/// uses the whole delta.
 ///
 /// # Errors
 /// From the accountant.
@@ -98,8 +98,8 @@ fn by_round(
     Ok(out)
 }
 
-/// Attempts of each certified round and of the one after them that may have been paid for: the highest number that an entry
-/// names, and one, less those that the record calls unpaid. Nodes pay for one at most where [`Plan::pays_once`].
+/// Counts the possibly paid attempts of each certified round and the next: the highest logged attempt number plus one,
+/// minus those logged as unpaid. The count is at most one where [`Plan::pays_once`] holds.
 fn attempts(record: &Record, plan: &Plan) -> Vec<u32> {
     let rounds = record.rounds.iter().map(|r| (r.entry.round, r.entry.attempt));
     let aborts = record.aborts.iter().map(|a| (a.round, a.attempt));
@@ -142,7 +142,7 @@ mod tests {
         Plan::expected(&spec, &[1000; 5], false).unwrap()
     }
 
-    /// A record of rounds with these winning attempts; every earlier attempt was aborted.
+    /// Builds a job log with these successful attempt numbers. All earlier attempts were aborted.
     fn record(winning: &[u16], spent: Option<u32>) -> Record {
         let entry = |(round, attempt): (usize, &u16)| RoundEntry {
             late: Vec::new(),

@@ -1,8 +1,8 @@
-//! Why evidence does not hold, or cannot be read.
+//! The error type for invalid or unreadable evidence.
 
 use std::path::{Path, PathBuf};
 
-/// What is wrong with evidence.
+/// A failure to read or verify evidence.
 #[derive(Debug, thiserror::Error)]
 pub enum EvidenceError {
     /// The file system failed.
@@ -10,10 +10,10 @@ pub enum EvidenceError {
     Io {
         /// The file or folder.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// There is none.
+    /// No evidence was found.
     #[error("{path}: {problem}")]
     Missing {
         /// Where it was looked for.
@@ -21,12 +21,12 @@ pub enum EvidenceError {
         /// What is missing, and what to do.
         problem: String,
     },
-    /// It does not hold: changed, incomplete or of another job.
+    /// Verification failed: the evidence is altered, incomplete or from another job.
     #[error("NOT VERIFIED: {what}: {problem}")]
     Refused {
-        /// Which piece of it.
+        /// The affected part of the evidence.
         what: String,
-        /// What does not hold.
+        /// The check that failed.
         problem: String,
     },
 }
@@ -38,7 +38,7 @@ impl EvidenceError {
         move |source| Self::Io { path, source }
     }
 
-    /// Evidence that does not hold.
+    /// Creates a verification error.
     pub(crate) fn refused(what: impl Into<String>, problem: impl ToString) -> Self {
         Self::Refused { what: what.into(), problem: problem.to_string() }
     }

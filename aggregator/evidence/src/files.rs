@@ -1,9 +1,9 @@
-//! The evidence of a job as files: what `aggregator job export` writes, and a simulation too.
+//! The files of a job's evidence, as `aggregator job export` and simulations write them.
 //!
-//! `manifest.json` (canonical bytes), `rounds.jsonl` (the signed record, one entry a line) and
-//! `sums/NNNN.bin` (the published sum of each certified round, u32 lanes, little endian); for a job that goes on from
-//! another's model also `start/` with that job's `manifest.json`, `state.bin` and `certificate.bin`. Reads, and believes
-//! nothing: see [`crate::replay`].
+//! They are `manifest.json` (canonical bytes), `rounds.jsonl` (the signed job log, one entry per line) and
+//! `sums/NNNN.bin` (the published sum of each certified round, u32 lanes, little endian). A job that continues
+//! another's model also has `start/` with that job's `manifest.json`, `state.bin` and `certificate.bin`. This module
+//! only reads; [`crate::replay`] verifies.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -12,18 +12,18 @@ use crate::error::EvidenceError;
 
 /// Name of the manifest.
 pub const MANIFEST: &str = "manifest.json";
-/// Name of the record.
+/// Name of the job log.
 pub const RECORD: &str = "rounds.jsonl";
 /// Name of the folder of sums.
 pub const SUMS: &str = "sums";
 
-/// Name of the folder of the job that this one goes on from, if it does.
+/// Name of the folder with the predecessor's files, if the job continues another.
 pub const START: &str = "start";
 
 /// Name of the folder of the agencies' complete models, where a simulation has left them.
 pub const MODELS: &str = "models";
 
-/// What the evidence holds of the job that this one goes on from.
+/// The predecessor's files in a job's evidence.
 #[derive(Debug)]
 pub struct StartFiles {
     /// Canonical manifest.
@@ -39,12 +39,12 @@ pub struct StartFiles {
 pub struct RunDir(PathBuf);
 
 impl RunDir {
-    /// This folder, whatever is in it.
+    /// Wraps a folder without checking its contents.
     pub fn at(dir: &Path) -> Self {
         Self(dir.to_owned())
     }
 
-    /// A folder of evidence, or one with a `run` folder of it inside.
+    /// Finds the evidence in `dir` or in its `run` subfolder.
     ///
     /// # Errors
     /// If neither holds a manifest.
@@ -65,17 +65,17 @@ impl RunDir {
         &self.0
     }
 
-    /// The record's file.
+    /// Returns the path of the job log.
     pub fn record(&self) -> PathBuf {
         self.0.join(RECORD)
     }
 
-    /// A round's sum.
+    /// Returns the path of a round's sum.
     pub fn sum(&self, round: u32) -> PathBuf {
         self.0.join(SUMS).join(format!("{round:04}.bin"))
     }
 
-    /// An agency's complete model, if it is there.
+    /// Returns the path of an agency's complete model, which may not exist.
     pub fn model(&self, agency: &str) -> PathBuf {
         self.0.join(MODELS).join(format!("{agency}.safetensors"))
     }
@@ -89,7 +89,7 @@ impl RunDir {
         std::fs::read_to_string(&path).map_err(EvidenceError::io(&path))
     }
 
-    /// A file that not every run has; without it the text is empty.
+    /// Reads an optional file. A missing one yields an empty string.
     pub(crate) fn read_if_there(&self, name: &str) -> Result<String, EvidenceError> {
         let path = self.0.join(name);
         match std::fs::read_to_string(&path) {
@@ -106,7 +106,7 @@ impl RunDir {
         read(&self.sum(round))
     }
 
-    /// The job that this one goes on from.
+    /// Reads the predecessor's files.
     ///
     /// # Errors
     /// If a file is missing.

@@ -1,8 +1,8 @@
-//! Checking what a job has left behind: the record's chain, every certificate, every sum and every state; and what
-//! its attempts cost.
+//! Verifies a job's evidence (the job log's hash chain and every certificate, sum and state), and computes the privacy
+//! cost of its attempts.
 //!
-//! The same for an auditor, for a simulation, and for whoever asked a question and wants to believe its answer. Works on
-//! files alone: knows no store, no connection and no records, and believes nothing but the manifest.
+//! Auditors, simulations and query clients share this code. It reads only files, needs no store, connection or data,
+//! and trusts only the manifest.
 
 pub mod charges;
 mod error;

@@ -1,8 +1,7 @@
-//! The round record, read: every line checked against the chain and the aggregator's key, then
-//! sorted by kind.
+//! Reads a job log, verifies every line against the hash chain and the aggregator's key, and groups the entries by
+//! kind.
 //!
-//! Knows what entries say; not whether what they say is true of sums and states
-//! ([`crate::replay`]).
+//! [`crate::replay`] checks that the entries agree with the sums and states.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -34,7 +33,7 @@ pub struct EpochEntry {
 }
 
 impl EpochEntry {
-    /// In the place of an epoch where no keys are agreed on.
+    /// Returns the placeholder for a simulation without a key agreement.
     fn none() -> Self {
         Self { epoch: 0, transcript: String::new(), coin: String::new() }
     }
@@ -72,14 +71,14 @@ pub struct CertifiedRound {
     pub transcript: String,
 }
 
-/// A record whose chain and signatures hold.
+/// A job log whose hash chain and signatures have been verified.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Record {
-    /// Whether it says that vectors were added unmasked, so that nobody has certified a round.
+    /// Whether the log states that vectors were added unmasked, so that no round has a certificate.
     pub unmasked: bool,
     /// Certified rounds in order.
     pub rounds: Vec<CertifiedRound>,
-    /// Attempts that opened nothing lasting.
+    /// Aborted attempts.
     pub aborts: Vec<AbortEntry>,
     /// Reports and faults of agencies.
     pub agencies: Vec<AgencyEntry>,
@@ -89,7 +88,7 @@ pub struct Record {
     pub end: Option<EndEntry>,
     /// When its last entry was made, by the aggregator's clock: RFC 3339.
     pub until: String,
-    /// Where the record ends.
+    /// The head of the log.
     pub head: Head,
 }
 
@@ -133,7 +132,7 @@ impl Record {
     }
 }
 
-/// A record that grows, as far as it is verified: each line is checked once.
+/// An incremental reader of a growing job log, which verifies each line once.
 #[derive(Debug, Default)]
 pub struct Reader {
     record: Record,
@@ -141,7 +140,7 @@ pub struct Reader {
     epoch: Option<EpochEntry>,
 }
 
-/// Reads a record that must begin with this manifest and be signed with this key.
+/// Reads a job log that must begin with this manifest and be signed with this key.
 ///
 /// # Errors
 /// The first line that is changed, missing, out of order, forged or not understood.
@@ -150,7 +149,7 @@ pub fn read(path: &Path, manifest: &str, key: &[u8; 32]) -> Result<Record, Evide
     parse(&path.display().to_string(), BufReader::new(file), manifest, key)
 }
 
-/// The same for lines from elsewhere; errors call them `what`.
+/// Parses and verifies a job log from a reader. `what` names the source in errors.
 ///
 /// # Errors
 /// As [`read`].
@@ -163,8 +162,8 @@ pub fn parse(
     Ok(Reader::default().read_on(what, lines, manifest, key)?.record)
 }
 
-/// Reads a record by the manifest and the key that its own first entry names: whole in itself, but
-/// only as trustworthy as that manifest.
+/// Reads a job log using the manifest and key in its own first entry. This shows internal consistency, but is only as
+/// trustworthy as that manifest.
 ///
 /// # Errors
 /// As [`read`].
@@ -182,13 +181,13 @@ pub fn read_own(path: &Path) -> Result<Record, EvidenceError> {
 }
 
 impl Reader {
-    /// What was read so far.
+    /// Returns the log as read so far.
     #[must_use]
     pub fn record(&self) -> &Record {
         &self.record
     }
 
-    /// Takes the lines that follow those that it has, as [`parse`] does.
+    /// Verifies and adds the next lines, as [`parse`] does.
     ///
     /// # Errors
     /// As [`read`].
@@ -200,7 +199,7 @@ impl Reader {
         key: &[u8; 32],
     ) -> Result<Self, EvidenceError> {
         let refuse = |problem: String| EvidenceError::refused(what, problem);
-        // A broken chain is said before an entry that makes no sense.
+        // A broken chain is reported in preference to an invalid entry.
         let mut sorted = Ok(());
         let head = verify_lines_after(self.record.head.clone(), lines, key, |entry| {
             if sorted.is_ok() {
@@ -217,7 +216,7 @@ impl Reader {
         record.until.clone_from(&entry.at);
         if entry.sequence == 0 {
             let recorded = canonical_json(&entry.body).map_err(|e| e.to_string())?;
-            let other = "does not begin with this run's manifest: it is the record of another job";
+            let other = "does not begin with this run's manifest: it is the log of another job";
             let is_own = entry.kind == KIND_MANIFEST && recorded == manifest;
             return if is_own { Ok(()) } else { Err(other.into()) };
         }
@@ -265,7 +264,7 @@ mod tests {
     use tributary_ledger::Chain;
     use tributary_secagg::Identity;
 
-    /// Writes a record of these entries and reads it back.
+    /// Writes a job log of these entries and reads it back.
     fn reread(entries: &[(&str, Value)], manifest: &str) -> Result<Record, EvidenceError> {
         let identity = Identity::from_seed(&[7; 32]).unwrap();
         let mut chain = Chain::new();

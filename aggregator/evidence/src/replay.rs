@@ -1,8 +1,8 @@
-//! Replaying a run from its evidence: every certificate, every sum, every state.
+//! Replays a run from its evidence, verifying every certificate, sum and state.
 //!
-//! Believes the manifest (whose hash a reader compares with the one the agencies approved) and the
-//! keys in it, nothing else. Starts from the initial state that the manifest fixes, by a seed or by the hash of
-//! another job's certified state, and recomputes each next one from the published sums, as every node did.
+//! Only the manifest and its keys are trusted; the reader compares its hash with the one that the agencies approved.
+//! The replay starts from the initial state that the manifest fixes, by a seed or by the hash of another job's
+//! certified state, and recomputes each state from the published sums, as every node did.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,19 +19,18 @@ use crate::error::EvidenceError;
 use crate::files::{MANIFEST, RunDir, START};
 use crate::record::{self, Accusation, CertifiedRound, Record};
 
-/// What a run came to, verified.
+/// The verified outcome of a run.
 #[derive(Debug)]
 pub struct Replay {
     /// The job.
     pub job: Job,
-    /// The record.
+    /// The job log.
     pub record: Record,
     /// The state after the last certified round.
     pub state: ModelState,
     /// Published sums of the evaluation rounds, packed lanes by round.
     pub evaluations: BTreeMap<u32, Vec<u8>>,
-    /// What is to be said of its sums, in sentences: of spreads that they do not show, and counts that may have been cut
-    /// off.
+    /// Warnings about the sums, such as variances that they do not reveal and counts that may have been truncated.
     pub remarks: BTreeSet<String>,
 }
 
@@ -39,13 +38,13 @@ impl Replay {
     /// Verifies a run.
     ///
     /// # Errors
-    /// [`EvidenceError::Refused`] at the first thing that does not hold.
+    /// [`EvidenceError::Refused`] at the first failed check.
     pub fn of(run: &RunDir) -> Result<Self, EvidenceError> {
         replay(run, |_, _| Ok(()))
     }
 
-    /// What the certified sum of a question says, read from the run that this is of; `None` of other jobs, and where no
-    /// sum is certified yet.
+    /// Computes a query's answer from its certified sum in `run`, the folder that was replayed. Returns `None` for
+    /// other jobs, and if no sum is certified yet.
     ///
     /// # Errors
     /// If the sum cannot be read.
@@ -81,7 +80,7 @@ impl Replay {
 /// Verifies a run and hands every state, the initial one included, to `visit` in order.
 ///
 /// # Errors
-/// [`EvidenceError::Refused`] at the first thing that does not hold; else what `visit` returns.
+/// [`EvidenceError::Refused`] at the first failed check; else what `visit` returns.
 pub fn replay<E: From<EvidenceError>>(
     run: &RunDir,
     visit: impl FnMut(&Plan, &ModelState) -> Result<(), E>,
@@ -89,8 +88,8 @@ pub fn replay<E: From<EvidenceError>>(
     replay_with(run, StateHashes::Every, visit)
 }
 
-/// Which state hashes of an uncertified simulation a replay compares with the record. Certified rounds are always checked
-/// in full.
+/// Which state hashes of an uncertified simulation a replay compares with the job log. Certified rounds are always
+/// checked in full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StateHashes {
     /// The hash after every round.
@@ -114,7 +113,7 @@ pub fn replay_with<E: From<EvidenceError>>(
     let (plan, key) = (job.plan(), &job.roster().aggregator);
     let record = record::read(&run.record(), job.text(), &key.0)?;
     if record.unmasked && !job.manifest().is_simulated() {
-        let problem = "says that nothing was masked or certified, but the job is no simulation";
+        let problem = "says that nothing was masked or certified, but the job is not a simulation";
         return Err(EvidenceError::refused("record", problem).into());
     }
     let mut state = first_state(run, &job)?;
@@ -142,7 +141,7 @@ pub fn replay_with<E: From<EvidenceError>>(
         let next = next.map_err(at)?;
         previous = certified.map_or(Digest::ZERO, |certificate| certificate.digest());
         let operation = step.operation().map_err(at)?;
-        // Sums of training are long, and nothing but the state follows from them.
+        // Training sums are large, and are needed only to compute the state.
         if !operation.operation.trains()
             && let Some(lanes) = operation.unpack(&sum)
         {
@@ -187,14 +186,14 @@ fn first_state(run: &RunDir, job: &Job) -> Result<ModelState, EvidenceError> {
 /// One certified round against the state before it.
 struct Step<'a> {
     job: &'a Job,
-    /// Each agency's place in the roster.
+    /// Each agency's index in the roster.
     places: &'a BTreeMap<&'a str, u16>,
     state: &'a ModelState,
     round: &'a CertifiedRound,
 }
 
 impl Step<'_> {
-    /// The round's certificate: a quorum of the roster signed exactly what the entry says, in the
+    /// Verifies the round's certificate: a quorum of the roster signed exactly what the entry says, in the
     /// context that follows from plan, state, keys and cohort.
     fn certificate(&self, previous: Digest) -> Result<ResultQc, String> {
         let entry = &self.round.entry;
@@ -204,7 +203,7 @@ impl Step<'_> {
         let qc = qc.map_err(|e| format!("certificate: {e}"))?;
         let (cohort, survivors) = self.members()?;
         if qc.survivors != survivors {
-            return Err("the record names other survivors than the certificate".into());
+            return Err("the job log names different survivors from the certificate".into());
         }
         let transcript = Digest::from_hex(&self.round.transcript).map_err(|e| e.to_string())?;
         let view = RoundView {
@@ -226,13 +225,13 @@ impl Step<'_> {
             ("state hash", &entry.state_hash, qc.state_hash),
         ] {
             if *stated != certified.to_string() {
-                return Err(format!("the record's {what} is not the certified one"));
+                return Err(format!("the job log's {what} is not the certified one"));
             }
         }
         Ok(qc)
     }
 
-    /// Who was asked, and whose vectors are in the sum.
+    /// Validates and returns the round's cohort and survivors.
     fn members(&self) -> Result<(NodeSet, NodeSet), String> {
         let entry = &self.round.entry;
         let cohort = self.set("cohort", &entry.cohort)?;
@@ -240,7 +239,7 @@ impl Step<'_> {
         if !survivors.is_subset(&cohort)
             || self.set("dropped", &entry.dropped)? != cohort.difference(&survivors)
         {
-            return Err("cohort, survivors and dropped do not fit together".into());
+            return Err("cohort, survivors and dropped are inconsistent".into());
         }
         if entry.attempt_kind == AttemptKind::WholeCohort && survivors != cohort {
             return Err("its noise was for the whole cohort, and an agency dropped out".into());
@@ -261,21 +260,20 @@ impl Step<'_> {
         }
         let next = self.applied(&lanes)?;
         if next.hash(&self.job.hash()) != qc.state_hash {
-            return Err("the sum leads to another state than the certified one".into());
+            return Err("the sum leads to a state other than the certified one".into());
         }
         Ok(next)
     }
 
-    /// The state after a round of a simulation that nobody has certified, if the sum leads to the state that the record
-    /// states.
+    /// Applies an uncertified simulation round. With `checks_hash`, the result must match the logged state hash.
     fn stated(&self, sum: &[u8], checks_hash: bool) -> Result<ModelState, String> {
         if !self.round.entry.certificate.is_empty() {
-            return Err("has a certificate, and simulations that mask nothing make none".into());
+            return Err("has a certificate, but unmasked simulations produce none".into());
         }
         self.members()?;
         let next = self.applied(&self.lanes(sum)?)?;
         if checks_hash && next.hash(&self.job.hash()).to_string() != self.round.entry.state_hash {
-            return Err("the sum leads to another state than the record states".into());
+            return Err("the sum leads to a state other than the one in the job log".into());
         }
         Ok(next)
     }
@@ -304,14 +302,14 @@ impl Step<'_> {
     fn operation(&self) -> Result<&OperationPlan, String> {
         let (found, expected) = (self.round.entry.round, self.state.completed);
         if found != expected {
-            return Err(format!("stands where round {expected} is expected"));
+            return Err(format!("appears where round {expected} is expected"));
         }
         let plan = self.job.plan();
         if plan.stops(self.state) {
             return Err("the evaluations before it have ended the job".into());
         }
         if plan.is_settled(self.state) {
-            return Err("the verdict on fairness before it has ended the job".into());
+            return Err("the fairness verdict before it has ended the job".into());
         }
         let operation = plan.operation(self.round.entry.round);
         operation.ok_or_else(|| format!("the plan has only {} rounds", plan.rounds))
@@ -348,13 +346,13 @@ fn check_end(plan: &Plan, record: &Record, state: &ModelState) -> Result<(), Evi
     let refuse = |problem: String| Err(EvidenceError::refused("record", problem));
     match &record.end {
         Some(end) if end.rounds != certified => {
-            refuse(format!("its end speaks of {} rounds, {certified} are certified", end.rounds))
+            refuse(format!("its last entry reports {} rounds, but {certified} are certified", end.rounds))
         }
         Some(end) if end.complete != plan.next(state).is_none() => {
             let said = if end.complete { "is complete" } else { "was not completed" };
             refuse(format!(
-                "its end says that the job {said}; by the certified sums of its {certified} rounds it is \
-                 otherwise"
+                "its last entry says that the job {said}, which contradicts the certified sums of its {certified} \
+                 rounds"
             ))
         }
         _ => Ok(()),

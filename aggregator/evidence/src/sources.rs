@@ -1,7 +1,7 @@
-//! What the agencies of a job said they take part with, as evidence has it: a signed statement a line.
+//! The agencies' signed source statements in a job's evidence, one per line.
 //!
-//! Each is signed for this very job, so that they need no place in the record's chain. A line that is left out shows by
-//! its absence: every agency has the same one in its own record.
+//! Each is signed for this specific job, so it need not be in the job log's hash chain. An omission is detectable,
+//! because each agency has the same statement in its audit log.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::replay::Replay;
 /// Name of the file; jobs of earlier software have none.
 pub const SOURCES: &str = "sources.jsonl";
 
-/// The sources of a run that this replay is of, in order.
+/// Reads and verifies the source statements of a replayed run, in order.
 ///
 /// # Errors
 /// [`EvidenceError::Refused`] for a line that no agency of the job has signed for it, and where one is missing although
@@ -23,7 +23,7 @@ pub const SOURCES: &str = "sources.jsonl";
 pub fn sources(run: &RunDir, replay: &Replay) -> Result<Vec<SignedSource>, EvidenceError> {
     let sources = read(&replay.job, &run.read_if_there(SOURCES)?)?;
     let has_all = replay.job.manifest().version().is_ok_and(Version::knows_studies);
-    // Nobody signs in a simulation that masks nothing.
+    // An unmasked simulation has no signed statements.
     let has_all = has_all && !replay.record.unmasked;
     match without(&survivors(replay), &sources).first() {
         Some(agency) if has_all => {
@@ -34,8 +34,8 @@ pub fn sources(run: &RunDir, replay: &Replay) -> Result<Vec<SignedSource>, Evide
     }
 }
 
-/// Agencies that took part and of which there is no source, in a run where others have one: their software is older, or
-/// somebody has left the line out. Nobody where there are no sources at all.
+/// Returns the participating agencies without a source statement, which means older software or an omitted line. Empty
+/// if no agency has one.
 #[must_use]
 pub fn silent(replay: &Replay, sources: &[SignedSource]) -> Vec<String> {
     let survivors = survivors(replay);
@@ -50,7 +50,7 @@ fn survivors(replay: &Replay) -> BTreeSet<&str> {
     rounds.flat_map(|round| round.entry.survivors.iter().map(String::as_str)).collect()
 }
 
-/// Those of them that said nothing. The sources were read, so each names its agency.
+/// Returns the survivors without a statement. The statements were verified, so each names its agency.
 fn without<'a>(survivors: &BTreeSet<&'a str>, sources: &[SignedSource]) -> Vec<&'a str> {
     let agency = |source: &SignedSource| {
         let statement: SourceStatement = serde_json::from_str(&source.statement).ok()?;
@@ -98,12 +98,12 @@ pub(crate) mod tests {
         Job::new(Manifest { version: 3, roster, spec, aggregator_key, nonce, start: None }).unwrap()
     }
 
-    /// What an agency of the roster says, signed with the key of another one: a line.
+    /// Returns a line with the statement of `agency`, signed with the key of `signer`.
     fn said(job: &Job, agency: usize, signer: usize) -> String {
         said_under(None, job, agency, signer)
     }
 
-    /// The same, approved for this study.
+    /// Returns such a line with an approval for this study.
     fn said_under(study: Option<String>, job: &Job, agency: usize, signer: usize) -> String {
         let statement = SourceStatement {
             version: SourceStatement::VERSION,

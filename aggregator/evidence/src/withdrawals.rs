@@ -1,6 +1,6 @@
-//! Which datasets of a job were withdrawn since: a signed word of the agency a line.
+//! The later withdrawals of a job's datasets, one signed agency statement per line.
 //!
-//! No evidence can show that one is left out; its agency knows it, and has the same one in its own record.
+//! The evidence cannot reveal an omitted withdrawal, but the agency has the same statement in its audit log.
 
 use tributary_job::Job;
 use tributary_job::source::SignedWithdrawal;

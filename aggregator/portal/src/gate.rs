@@ -1,5 +1,5 @@
-//! The gate in front of all pages: who asks, whether the page is for them, whether a form is theirs. It puts the frame
-//! around what the page says.
+//! The middleware in front of all pages. It identifies the visitor, checks access and the CSRF token, and wraps the
+//! page's content in the site layout.
 
 use std::sync::Arc;
 
@@ -21,10 +21,10 @@ use crate::request::page_content::{PageContent, Problem};
 use crate::request::upload::Upload;
 use crate::request::visitor::{Visitor, sign_in};
 
-/// What the site is called.
+/// The site's name.
 const SITE: &str = "Tributary";
 
-/// Lets a request through to its page, or says why not.
+/// Passes an authorised request to its handler, or responds with an error page.
 pub async fn gate(State(portal): State<Arc<Portal>>, request: Request, next: Next) -> Response {
     let (address, headers) = (request.uri().path().to_owned(), request.headers().clone());
     let visitor = match portal.session(&headers).await {
@@ -49,20 +49,21 @@ async fn admit(visitor: &Visitor, request: Request) -> Result<Request, Problem> 
     let rule = path.as_deref().and_then(Rule::of);
     let is_for = rule.is_some_and(|rule| visitor.admits(rule.path));
     if !is_for && visitor.session.is_none() {
-        // Strangers are not told what there is.
+        // Do not reveal to anonymous visitors which pages exist.
         return Err(sign_in());
     }
     if !is_for {
         return Err(match rule {
-            None => Problem::unknown("What there is stands at the top."),
+            None => Problem::unknown("The available pages are listed at the top."),
             Some(_) => Problem::new(
                 StatusCode::FORBIDDEN,
-                "This page is for others",
+                "Access denied",
                 "Your role does not allow it: ask an operator of the aggregator.",
             ),
         });
     }
-    // A link that signs in is a secret itself, and nobody who follows it has a session yet. Nor has a command, or the provider.
+    // These requests have no session: a sign-in link carries its own secret, and the others come from a command or the
+    // provider.
     let needs_no_session = matches!(
         path.as_deref(),
         Some(ENTER | codes::BEGIN | codes::ANSWER | organisation::BACK_CHANNEL_LOGOUT)
@@ -83,7 +84,7 @@ async fn admit(visitor: &Visitor, request: Request) -> Result<Request, Problem> 
     }
 }
 
-/// Puts the frame around a sheet; leaves files and redirections as they are.
+/// Wraps page content in the site layout. Files and redirects pass through unchanged.
 fn framed(visitor: &Visitor, address: &str, mut response: Response) -> Response {
     let Some(mut sheet) = response.extensions_mut().remove::<PageContent>() else {
         return response;
@@ -108,7 +109,7 @@ fn framed(visitor: &Visitor, address: &str, mut response: Response) -> Response 
         main: &sheet.main,
     };
     let mut whole = web::page(sheet.status, page.render(), sheet.reload);
-    // Its cookies, and where it leads on to.
+    // Keep the handler's cookies and refresh target.
     for name in [SET_COOKIE, REFRESH] {
         for value in response.headers().get_all(&name) {
             whole.headers_mut().append(&name, value.clone());

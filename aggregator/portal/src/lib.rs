@@ -1,8 +1,8 @@
-//! The aggregator's web pages: one face more for what people can do by command.
+//! The portal: the aggregator's web interface to the operations that the commands offer.
 //!
-//! Every page calls the functions that the commands and the service for people call, and shows no more than its visitor
-//! could ask for there. Nobody is made a member or refused here. `request/access.rs` says who may see what, `gate.rs` keeps to
-//! it, and `pages/` has a file for each page.
+//! Every page calls the same control-plane functions as the gRPC service, and shows no more than its visitor could
+//! request there. The portal has no pages that enrol or revoke members. `request/access.rs` defines who may see each
+//! page, `gate.rs` enforces that, and `pages/` has one file per page.
 
 mod content;
 #[cfg(test)]
@@ -37,18 +37,18 @@ use organisation::Organisation;
 use pages::training;
 use request::sessions::{Guest, Sessions};
 
-/// The page to which links lead.
+/// The route of sign-in links.
 const ENTER: &str = "/enter/{secret}";
-/// Where the form goes that signs out.
+/// The route of the sign-out form.
 const LEAVE: &str = "/leave";
 
-/// Signed releases on their way at the same time. Each is in memory as a whole until its reader has it.
+/// Maximum number of concurrent downloads of signed releases. Each is held in memory until it is sent.
 const RELEASES: usize = 4;
 
-/// What pages are made from.
+/// The state shared by all request handlers.
 pub struct Portal {
     store: Store,
-    /// Signs the aggregator's own record.
+    /// The key that signs the audit log.
     identity: Arc<Identity>,
     revocations: RevocationList,
     sessions: Sessions,
@@ -57,28 +57,28 @@ pub struct Portal {
     /// The organisation's sign-in, if there is one.
     organisation: Option<Arc<Organisation>>,
     public_catalogue: bool,
-    /// Where the aggregator's service is, for other catalogues.
+    /// The aggregator's address, for catalogue exports.
     service: String,
     /// The settings with which the service was started.
     config: Config,
     /// The data directory, with the release key and the certificates.
     data_dir: DataDir,
-    /// Places for signed releases on their way.
+    /// Limits concurrent downloads of signed releases.
     releases: Arc<Semaphore>,
-    /// Records of jobs whose pages were looked at.
+    /// The verified logs of recently viewed jobs.
     records: Arc<content::records::Records>,
     /// Tells the hub that a job was submitted, or access requested.
     submitted: Arc<Notify>,
 }
 
-/// The pages' port, taken, with their certificate.
+/// The portal's bound socket and TLS configuration.
 pub struct Listening {
     listener: TcpListener,
     tls: Option<web::Tls>,
 }
 
 impl Listening {
-    /// Takes the port.
+    /// Binds the portal's port.
     ///
     /// # Errors
     /// If another program has it, or the certificate cannot be used.
@@ -95,7 +95,7 @@ impl Listening {
 }
 
 impl Portal {
-    /// The pages of an aggregator. `revocations` ends the sessions of revoked members.
+    /// Creates the portal. `revocations` ends the sessions of revoked members.
     pub fn new(
         store: Store,
         identity: Arc<Identity>,
@@ -122,13 +122,13 @@ impl Portal {
         }
     }
 
-    /// Tells this one when there is something new for the hub.
+    /// Sets the notifier that wakes the hub after a submission.
     #[must_use]
     pub fn with_submissions(self, submitted: Arc<Notify>) -> Self {
         Self { submitted, ..self }
     }
 
-    /// Lets people sign in by their organisation. `authority` gives the one under which the service shows itself.
+    /// Enables the organisation's sign-in. `authority` returns the current issuer of the service's certificate.
     #[must_use]
     pub fn with_sign_in(
         self,
@@ -139,7 +139,7 @@ impl Portal {
         Self { organisation: organisation.map(Arc::new), ..self }
     }
 
-    /// Whose request this is. A session ends with its member's revocation.
+    /// Returns the request's session, unless its member has been revoked.
     async fn session(&self, headers: &HeaderMap) -> Result<Option<Session<Guest>>, StoreError> {
         let session = self.sessions.find(headers).await?;
         let live = |guest: &Guest| !self.revocations.ends_session(&guest.member, guest.since);
@@ -147,7 +147,7 @@ impl Portal {
     }
 }
 
-/// Every page. The gate refuses those that its table does not name.
+/// Builds the router. The gate refuses any route that is missing from the access rules.
 fn router(portal: Arc<Portal>) -> Router {
     organisation::routes(portal.organisation.clone())
         .route(tributary_render::STYLE_PATH, get(style))
@@ -201,7 +201,7 @@ async fn style() -> impl IntoResponse {
     web::style(tributary_render::SITE_STYLE)
 }
 
-/// Whoever asks for a file of a model counts as somebody who has it, which is wrong for its headers alone.
+/// Rejects HEAD requests for model files, because they would be recorded as exports.
 async fn no_head() -> impl IntoResponse {
     (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET")])
 }

@@ -19,8 +19,8 @@ mod service;
 mod sweeper;
 mod turns;
 
-/// Unmasking takes seconds of pure computing, and so do the first values of a large model: other tasks go on meanwhile on
-/// other threads, if the runtime has any.
+/// Runs CPU-bound work, such as unmasking or initialising a large model, which can take seconds. Other tasks move to
+/// the runtime's other threads, if it has any.
 fn blocking<T>(compute: impl FnOnce() -> T) -> T {
     use tokio::runtime::{Handle, RuntimeFlavor};
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-/// Bytes that the machine has, or the least that a control group above this process allows; `None` if neither is known.
+/// Returns the smallest of the installed memory and this process's cgroup limits, in bytes, or `None` if all are
+/// unknown.
 pub(crate) fn machine_memory() -> Option<u64> {
     let found = limit_below(Path::new("/"));
     if found.is_none() {

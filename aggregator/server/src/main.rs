@@ -1,4 +1,4 @@
-//! The binary `aggregator`: all of it is in the library, which `simulate` has inside, too.
+//! The `aggregator` binary. Its logic is in the library, which `simulate` also embeds.
 
 use std::process::ExitCode;
 

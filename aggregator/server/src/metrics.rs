@@ -1,7 +1,7 @@
-//! What can be measured of the aggregator, in OpenMetrics text.
+//! The aggregator's metrics, in OpenMetrics text format.
 //!
-//! Counts, times and names that the roster holds anyway: agencies, and the job's identifier. It must
-//! not know frames, sums or models: no number in here depends on a record.
+//! Metrics contain only counts, durations, agency names and job identifiers. This module must not access frames, sums
+//! or models, so that no metric depends on a record.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -19,7 +19,7 @@ use tributary_daemon::metrics::{MetricSet, gauge, seconds};
 use tributary_daemon::observe::Observed;
 use tributary_wire::reasons::PauseReason;
 
-/// The hub looks at its work several times a second; silent for this long, it is stuck.
+/// Time without a heartbeat after which the hub counts as stuck. It normally ticks several times a second.
 const SILENT: Duration = Duration::from_secs(120);
 
 /// The one label of a sample: its name and value.
@@ -36,9 +36,9 @@ pub struct Metrics {
     started: Instant,
     /// Milliseconds after `started` at which the hub was last seen working, plus one.
     seen: AtomicU64,
-    /// Why nothing can be written, if that is so.
+    /// The error that currently prevents writing the state, if any.
     disk: Mutex<Option<String>>,
-    /// Why the object store accepts nothing, if that is so.
+    /// The error that currently prevents writing to the object store, if any.
     object_store: Mutex<Option<String>>,
     ready: Gauge,
     writable: Gauge,
@@ -46,18 +46,19 @@ pub struct Metrics {
     sessions: Gauge,
     connected: Family<Label<String>, Gauge>,
     job: Family<Label<String>, Gauge>,
-    /// The jobs that train, in the order in which they came.
+    /// Identifier, certified rounds and total rounds of each training job, in start order.
     training: Mutex<Vec<(String, u32, u32)>>,
     certified_of: Family<Label<String>, Gauge>,
     paused: Family<[(&'static str, String); 2], Gauge>,
-    /// The reason that `paused` has of each job.
+    /// Each job's current `reason` label in `paused`.
     pauses: Mutex<HashMap<String, &'static str>>,
     round: Gauge,
     rounds: Gauge,
     certified: Counter,
     failed: Counter,
     jobs: Family<Label, Counter>,
-    // Apart from those that train: their names would be ever new samples, and their seconds hide hours.
+    // Queries are measured separately: their identifiers would create unbounded series, and they take seconds where
+    // training takes hours.
     questions: Family<Label, Counter>,
     question_seconds: Histogram,
     round_seconds: Histogram,
@@ -67,7 +68,7 @@ pub struct Metrics {
     not_after: Family<Label, Gauge>,
     resident: Gauge,
     peak: Gauge,
-    /// Of the targets of `[[follow]]`.
+    /// Metrics of the `[[follow]]` notification targets.
     pub follow: FollowMetrics,
 }
 
@@ -78,7 +79,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// All at zero.
+    /// Creates the metrics with all values at zero.
     pub fn new() -> Self {
         let mut set = MetricSet::new("tributary_aggregator");
         let new = Self {
@@ -88,10 +89,10 @@ impl Metrics {
             object_store: Mutex::default(),
             training: Mutex::default(),
             pauses: Mutex::default(),
-            ready: set.made("ready", "Whether jobs and sessions are served, as /readyz says"),
+            ready: set.made("ready", "Whether jobs and sessions are served, as /readyz reports"),
             writable: set.made(
                 "state_writable",
-                "Whether the aggregator can write its state: 0 while its disk, database or object store takes nothing",
+                "Whether the aggregator can write its state: 0 while its disk, database or object store rejects writes",
             ),
             lost_objects: set.made("lost_objects", "Objects known to be missing or changed"),
             sessions: set.made("sessions", "Agencies with an open session"),
@@ -99,19 +100,19 @@ impl Metrics {
                 "agency_connected",
                 "Whether an agency has an open session, since this process started",
             ),
-            job: set.made("job", "The jobs that train; none if there is no sample"),
-            certified_of: set.made("job_certified_rounds", "Certified rounds of each of them"),
-            paused: set.made("job_paused", "Jobs that have begun and run no round, with the reason"),
-            round: set.made("job_round", "Certified rounds of the one that began first"),
-            rounds: set.made("job_rounds", "Rounds of that job in all"),
+            job: set.made("job", "Running training jobs, one sample each"),
+            certified_of: set.made("job_certified_rounds", "Certified rounds of each running training job"),
+            paused: set.made("job_paused", "Started jobs that are not running a round, with the reason"),
+            round: set.made("job_round", "Certified rounds of the oldest running training job"),
+            rounds: set.made("job_rounds", "Total rounds of the oldest running training job"),
             certified: set.made("rounds_certified", "Rounds certified by a quorum"),
             failed: set.made("attempts_failed", "Attempts of rounds that failed"),
-            jobs: set.made("jobs_ended", "Jobs that have ended, without questions"),
-            questions: set.made("questions_ended", "Questions that have ended"),
-            question_seconds: set.timed("question_duration", "From a question's offer to its end"),
+            jobs: set.made("jobs_ended", "Jobs that have ended, excluding queries"),
+            questions: set.made("questions_ended", "Queries that have ended"),
+            question_seconds: set.timed("question_duration", "Time from a query's offer to its end"),
             round_seconds: set.timed(
                 "round_duration",
-                "From a round's beginning, or the last one's end, to its certificate",
+                "Time from the start of a round, or the end of the previous one, to its certificate",
             ),
             phase_seconds: set.with(
                 "phase_duration",
@@ -124,13 +125,13 @@ impl Metrics {
             not_after: set.with(
                 "certificate_not_after_timestamp",
                 Unit::Seconds,
-                "Unix time at which a certificate ends",
+                "Unix time at which a certificate expires",
                 Family::default(),
             ),
             resident: set.bytes("process_resident_memory", "Memory of this process in use"),
             peak: set.bytes(
                 "process_resident_memory_peak",
-                "The most memory of this process ever in use",
+                "Peak resident memory of this process",
             ),
             follow: FollowMetrics::new(&mut set),
             set,
@@ -143,23 +144,23 @@ impl Metrics {
         new
     }
 
-    /// The hub works.
+    /// Records a heartbeat of the hub.
     pub fn alive(&self) {
         let millis = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.seen.store(millis.saturating_add(1), Ordering::Relaxed);
     }
 
-    /// Whether the state can be written, and why not. Says whether that is news.
+    /// Sets or clears the error that prevents writing the state. Returns whether an outage began or ended.
     pub fn disk(&self, problem: Option<&str>) -> bool {
         replace_problem(&self.disk, problem)
     }
 
-    /// The same for the object store.
+    /// Sets or clears the object store's error. Returns whether an outage began or ended.
     pub fn object_store(&self, problem: Option<&str>) -> bool {
         replace_problem(&self.object_store, problem)
     }
 
-    /// Why nothing can be written, if that is so.
+    /// Returns the error that currently prevents writes, if any.
     fn write_problem(&self) -> Option<String> {
         let known = [&self.disk, &self.object_store].into_iter();
         known
@@ -172,19 +173,19 @@ impl Metrics {
         self.lost_objects.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
-    /// A session is open.
+    /// Records that an agency's session opened.
     pub fn session_opened(&self, agency: &str) {
         self.sessions.inc();
         self.connected.get_or_create(&[("agency", agency.to_owned())]).set(1);
     }
 
-    /// A session is gone.
+    /// Records that an agency's session closed.
     pub fn session_closed(&self, agency: &str) {
         self.sessions.dec();
         self.connected.get_or_create(&[("agency", agency.to_owned())]).set(0);
     }
 
-    /// A job trains, and is so far.
+    /// Records the progress of a training job.
     pub fn job(&self, id: &str, round: u32, rounds: u32) {
         let mut training = self.training.lock().unwrap_or_else(PoisonError::into_inner);
         match training.iter_mut().find(|(known, ..)| known == id) {
@@ -198,7 +199,7 @@ impl Metrics {
         self.show_first(&training);
     }
 
-    /// Why a job runs no round; `None` while it runs one.
+    /// Records why a job is paused, or `None` while it runs a round.
     pub fn job_paused(&self, id: &str, pause: Option<&PauseReason>) {
         let mut pauses = self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
         let reason = pause.map(PauseReason::code);
@@ -220,7 +221,7 @@ impl Metrics {
         !self.training.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// A job trains here no longer.
+    /// Removes the series of a job that no longer runs in this process.
     pub fn job_gone(&self, id: &str) {
         self.job_paused(id, None);
         let mut training = self.training.lock().unwrap_or_else(PoisonError::into_inner);
@@ -237,29 +238,29 @@ impl Metrics {
         self.rounds.set(rounds.into());
     }
 
-    /// A round was certified, this long after the one before.
+    /// Records a certified round and the time since the previous one.
     pub fn round_certified(&self, took: Duration) {
         self.certified.inc();
         self.round_seconds.observe(took.as_secs_f64());
     }
 
-    /// An attempt failed.
+    /// Counts a failed attempt.
     pub fn attempt_failed(&self) {
         self.failed.inc();
     }
 
-    /// A job is over.
+    /// Counts a job that has ended.
     pub fn job_over(&self, complete: bool) {
         self.jobs.get_or_create(&outcome(complete)).inc();
     }
 
-    /// A question is over, this long after it was offered.
+    /// Records the end of a query and the time since its offer.
     pub fn question_over(&self, complete: bool, took: Duration) {
         self.questions.get_or_create(&outcome(complete)).inc();
         self.question_seconds.observe(took.as_secs_f64());
     }
 
-    /// A phase (one of the coordinator's names) is over.
+    /// Records the duration of one of the coordinator's phases.
     pub fn phase_over(&self, phase: &'static str, took: Duration) {
         self.phase_seconds.get_or_create(&[("phase", phase)]).observe(took.as_secs_f64());
     }
@@ -274,7 +275,7 @@ impl Metrics {
         self.sent.inc_by(bytes as u64);
     }
 
-    /// When a certificate (`server` or `authority`) ends.
+    /// Records the expiry time of the `server` or `authority` certificate.
     pub fn certificate(&self, certificate: &'static str, not_after: SystemTime) {
         let unix = not_after.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let unix = i64::try_from(unix).unwrap_or(i64::MAX);

@@ -23,7 +23,7 @@ const PROBE_WHEN_IDLE: Duration = Duration::from_secs(30);
 const REPORT_VALID: Duration = Duration::from_secs(40);
 const REPORT_RENEWAL: Duration = Duration::from_secs(5);
 
-/// Runs until it is dropped. `process` is empty where a file has one process.
+/// Monitors storage until the future is dropped. `process` is empty with SQLite, which has a single process.
 pub(crate) async fn watch(writer: Writer, process: String) -> Infallible {
     let (mut probed, mut probed_at) = (None, None::<Instant>);
     // `None` at first, so that the report of an earlier run of this process is withdrawn.
@@ -63,7 +63,7 @@ pub(crate) async fn watch(writer: Writer, process: String) -> Infallible {
             };
             match written {
                 Ok(()) => reported = Some((outage, Instant::now())),
-                Err(error) => tracing::debug!(%error, "the outage report is not written yet"),
+                Err(error) => tracing::debug!(%error, "cannot write the outage report yet"),
             }
         }
         tokio::time::sleep(TICK).await;
@@ -72,7 +72,7 @@ pub(crate) async fn watch(writer: Writer, process: String) -> Infallible {
 
 async fn probe(writer: &Writer) -> Option<(OutageKind, String)> {
     let store = &writer.store;
-    // A file's database lies on that disk, so every command finds out by itself.
+    // An SQLite database is on that disk, so every command detects the problem directly.
     if store.is_shared()
         && let Some(problem) = blocking(|| disk::problem(store.folder()))
     {

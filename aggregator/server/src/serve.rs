@@ -1,4 +1,4 @@
-//! `aggregator serve`: opens everything, listens, and stops in order.
+//! The `aggregator serve` command: startup, listeners and orderly shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use crate::membership::MembershipService;
 use crate::metrics::Metrics;
 use crate::service::FederationService;
 
-/// What all sessions may have waiting for the hub. Each session has a limit of its own, for the sake of memory.
+/// Capacity of the queue from all sessions to the hub. Each session also has its own limit, to bound memory.
 const HUB_QUEUE: usize = 256;
 
 /// Runs until SIGTERM or Ctrl-C.
@@ -81,7 +81,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     #[cfg(unix)]
     match local::Listening::begin(&dir) {
         Ok(listening) => drop(tokio::spawn(listening.serve(control.clone()))),
-        Err(error) => tracing::info!(%error, "commands on this machine open the state themselves"),
+        Err(error) => tracing::info!(%error, "commands on this machine will open the state directly"),
     }
     let mut member = match store.is_shared() {
         true => Some(Member::join(&dir, &config, &identity, trust.clone()).await?),
@@ -92,10 +92,10 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let others = cluster.clone().zip(member.as_ref().and_then(|member| member.relay.clone()));
     let federation = FederationService { hub: to_hub, next_id: Arc::default(), others };
     let mut signals = StopSignals::listen()?;
-    // A task, so that Ctrl-C is heard from now on.
+    // Spawn a task, so that Ctrl-C is handled from now on.
     let stop = tokio::spawn(async move { signals.next().await });
     ignore_hangups(
-        "authorities, certificates and refusals are read as they are saved, aggregator.toml at a start",
+        "authorities, certificates and revocations are reloaded when saved, aggregator.toml only at startup",
     )?;
     service.note(&store, Act::ServiceStarted { version: env!("CARGO_PKG_VERSION") }).await?;
     let notices = tokio::spawn({
@@ -138,7 +138,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         ServerOptions { shutdown_grace: Duration::from_secs(1), ..ServerOptions::default() };
     let routes = with_control(routes(membership.clone(), federation.clone()), membership, control);
     let listen = async |listener| {
-        // Else sessions live as long as the hub, which ends when it has drained.
+        // Otherwise sessions last as long as the hub, which exits after draining.
         let cut_off = async {
             match &cluster {
                 Some(cluster) => cluster.cut_off().await,

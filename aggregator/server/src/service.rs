@@ -19,11 +19,11 @@ use crate::hub::{FromSession, Message, frame_queue};
 /// Frames to a node.
 type Frames = Pin<Box<dyn Stream<Item = Result<ServerFrame, Status>> + Send>>;
 
-/// How long a session may take to say hello.
+/// Maximum time for a new session to send its hello frame.
 const HELLO: Duration = Duration::from_secs(10);
 
-/// Frames of one node that may wait for their jobs. Few, for each may be a chunk of a vector: beyond them flow control
-/// holds back this node, and no other.
+/// Maximum unhandled frames per node. It is small because each may be a vector chunk. Beyond it, flow control slows
+/// only this node.
 const WAITING_FRAMES: usize = 4;
 
 /// Carries frames between sessions and the hub.
@@ -31,7 +31,7 @@ const WAITING_FRAMES: usize = 4;
 pub struct FederationService {
     pub(crate) hub: mpsc::Sender<Message>,
     pub(crate) next_id: Arc<AtomicU64>,
-    /// The way to other processes, if there can be any.
+    /// The cluster and the relay to its other processes, if configured.
     pub(crate) others: Option<(Arc<Cluster>, Relay)>,
 }
 
@@ -40,7 +40,7 @@ impl Federation for FederationService {
     type Frames = Frames;
 
     async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
-        // One that was passed on is never passed on again: if it does not belong here, the hub ends it.
+        // A session is relayed at most once. The hub closes it if it does not belong to this process.
         let (session, others) = match request.extensions().get::<Relayed>() {
             Some(relayed) => (relayed.clone(), None),
             None => {
@@ -62,7 +62,7 @@ impl Federation for FederationService {
         let hello = match FromNode::try_from(hello) {
             Ok(FromNode::Hello(hello)) => hello,
             Ok(_) => {
-                return Ok(refused(SessionRefusalCode::BadHello, "the first frame is a hello"));
+                return Ok(refused(SessionRefusalCode::BadHello, "the first frame must be a hello"));
             }
             Err(error) => {
                 return Ok(refused(SessionRefusalCode::BadHello, &error.to_string()));
@@ -89,7 +89,7 @@ impl Federation for FederationService {
     }
 }
 
-/// Passes a session on to the process that has the agency's jobs, until that or the node is gone.
+/// Relays a session to the process that owns the agency's jobs, until that process or the node disconnects.
 async fn pass_on(
     (cluster, relay): (Arc<Cluster>, &Relay),
     home: String,
@@ -103,7 +103,7 @@ async fn pass_on(
                 break;
             }
         }
-        // What the other process has yet to say is still passed on.
+        // Keep relaying the other process's remaining frames.
         drop(up);
         std::future::pending::<()>().await;
     };
@@ -112,7 +112,7 @@ async fn pass_on(
         let receiving = async {
             let mut frames = relay.pass_on(&home, &session, ReceiverStream::new(upwards)).await?;
             while let Some(frame) = frames.message().await? {
-                down.send(Ok(frame)).await.map_err(|_| Status::cancelled("the node is gone"))?;
+                down.send(Ok(frame)).await.map_err(|_| Status::cancelled("the node has disconnected"))?;
             }
             Ok(())
         };
@@ -166,7 +166,7 @@ async fn forward(
         let frame = match FromNode::try_from(frame) {
             Ok(frame) => frame,
             Err(error) => {
-                tracing::warn!(%agency, %error, "a frame breaks the format; session closed");
+                tracing::warn!(%agency, %error, "a frame is malformed; session closed");
                 let text = Text::clipped(&error);
                 let code = SessionRefusalCode::BadFrame;
                 let _ = frames.try_send(ToNode::Refused(Refused { code, text }));

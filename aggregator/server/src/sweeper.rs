@@ -1,5 +1,5 @@
-//! Looks after the object store while the service runs: it finds lost objects, notices those that were put back, and
-//! deletes those that the state has not named for a day.
+//! Background maintenance of the object store: detects lost and restored objects, and deletes objects that have been
+//! unreferenced for a day.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,19 +11,20 @@ use tributary_store::Store;
 
 use crate::metrics::Metrics;
 
-/// Between two looks at all objects.
+/// Interval between sweeps of all objects.
 const PAUSE: Duration = Duration::from_secs(3 * 3600);
 
-/// Between two looks at the objects that are lost.
+/// Interval between checks of lost objects.
 const RECHECK: Duration = Duration::from_secs(10);
 
 /// How long the start waits for the marker of a new object store. The first write tries again.
 const BIND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Refuses an object store, or the lack of one, that does not fit the state. Returns whether it has answered.
+/// Validates that the configured object store, or its absence, matches the state. Returns whether the store responded.
 ///
 /// # Errors
-/// Also if its settings cannot work, as without credentials. One that is only away is waited for by those who need it.
+/// On a mismatch or unusable settings, such as missing credentials. An unreachable store is not an error: its users
+/// wait for it.
 pub async fn check(dir: &DataDir, config: &Config, store: &Store) -> anyhow::Result<bool> {
     config.store.object_store(dir.path())?;
     let warning = store.check_objects().await?;
@@ -47,8 +48,8 @@ pub async fn start(store: Store, has_answered: bool, metrics: Arc<Metrics>) {
         loop {
             match store.sweep_objects().await {
                 Ok(0) => {}
-                Ok(deleted) => tracing::info!(deleted, "objects that nothing names are deleted"),
-                Err(error) => tracing::warn!("objects that nothing names stay for now: {error}"),
+                Ok(deleted) => tracing::info!(deleted, "deleted unreferenced objects"),
+                Err(error) => tracing::warn!("cannot delete unreferenced objects yet: {error}"),
             }
             if let Ok(lost) = store.lost_objects().await
                 && !lost.is_empty()

@@ -1,4 +1,4 @@
-//! From a question and what is known of its columns to the sums that answer it: no more of them than it needs.
+//! Compiles a parsed query and a schema to the minimal set of sums that answers it.
 
 use sqlparser::tokenizer::Location;
 use tributary_job::query::{
@@ -10,23 +10,22 @@ use crate::question::{Aggregate, Condition, Having, Name, Order, Part, Question,
 use crate::refusal::{Refusal, refuse};
 use crate::schema::{Kind, Schema};
 
-/// Bands of a quantile's column between its bounds.
+/// Number of histogram bins between a column's bounds for a quantile.
 const BANDS: f64 = 128.0;
 
 /// The sums behind a weighted sum or mean: of each column, and of their product.
 const WEIGHTED_PRODUCTS: [[u8; 2]; 3] = [[1, 0], [0, 1], [1, 1]];
 
-/// How a question is asked.
+/// Options for compiling a query.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Options {
-    /// Standard deviation of the noise over what one unit can change.
+    /// Standard deviation of the noise divided by the sensitivity.
     pub noise_multiplier: f64,
-    /// The person that is protected, if not a single row is.
+    /// The person-level privacy unit, or `None` for record-level privacy.
     pub person: Option<Person>,
-    /// Most groups that one column may make, and most values by which a quantile may go: [`MAX_VALUES`], which is all that
-    /// agencies accept.
+    /// Maximum groups per column, and maximum distinct values for a quantile. Agencies accept at most [`MAX_VALUES`].
     pub most_values: usize,
-    /// Whether a constant that no row can be is counted as it is, and only said: where a question costs nothing.
+    /// Whether a constant that no row can match gives a remark instead of an error. Set where queries cost no budget.
     pub takes_unknown: bool,
 }
 
@@ -37,27 +36,27 @@ impl Default for Options {
     }
 }
 
-/// The typed question as it grows.
+/// Builder of the compiled query.
 pub(crate) struct Builder<'a> {
     pub(crate) options: &'a Options,
     pub(crate) columns: Columns<'a>,
-    /// What is to be said beside the answer.
+    /// Remarks to show with the answer.
     pub(crate) remarks: Vec<String>,
-    /// What the answer's rows are told apart by, as it was typed and as agencies understand it.
+    /// The grouping keys, in parsed and compiled form.
     groups: Vec<(&'a Part, Key)>,
     tables: Vec<Tally>,
 }
 
 impl Question {
-    /// The typed question, for a table with these columns.
+    /// Compiles the query against a schema.
     ///
     /// # Errors
-    /// What does not fit the columns, where it stands, and what to do instead.
+    /// If the query does not fit the schema. The error has the location and a remedy.
     pub fn ask(&self, schema: &Schema, options: &Options) -> Result<QuerySpec, Refusal> {
         self.ask_with_remarks(schema, options).map(|(spec, _)| spec)
     }
 
-    /// The same, with what is to be said beside its answer, a line each.
+    /// Compiles the query, and also returns one-line remarks to show with its answer.
     ///
     /// # Errors
     /// As [`Question::ask`].
@@ -89,7 +88,7 @@ impl Question {
         let order = self.order.iter().map(order).collect::<Result<_, _>>()?;
         if builder.tables.is_empty() && builder.groups.is_empty() {
             let at = self.outputs.first().map_or_else(Location::empty, |output| output.at);
-            return refuse(at, "nothing is counted here: use COUNT(*), or AVG of a column");
+            return refuse(at, "the query has no aggregate: use COUNT(*), or AVG of a column");
         }
         if let Some(at) = self.filter.as_ref().and_then(Condition::place)
             && !options.takes_unknown
@@ -107,15 +106,15 @@ impl Question {
 }
 
 impl<'a> Builder<'a> {
-    /// The question with the fewest numbers of rows that its sums need.
+    /// Builds the query with the fewest row counts that its sums need.
     fn finish(mut self, filter: Option<Filter>, answer: Selection) -> QuerySpec {
-        // Whether a group is there at all is a matter of all of its rows.
+        // Whether a group exists depends on its unfiltered row count.
         if !self.groups.is_empty() && self.tables.iter().all(|tally| tally.filter.is_some()) {
             self.tables.push(Tally { rows: true, ..Tally::default() });
         }
         for tally in &mut self.tables {
-            // One column's own rows cost nothing beside those without it, and both together are all rows; of several the
-            // rows themselves cost less, and so they do beside a mean.
+            // For one column, counting present values costs nothing beyond counting missing ones, and the two add up
+            // to the row count. With several columns or a mean, counting rows directly is cheaper.
             match tally.moments.as_mut_slice() {
                 [only] if !tally.rows || only.products.is_empty() => {
                     tally.rows = false;
@@ -136,7 +135,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// A column of numbers.
+    /// Resolves a column that must be numeric.
     fn numbers(&mut self, name: &Name) -> Result<String, Refusal> {
         let (column, kind) = self.columns.find(name)?;
         let own = &name.text;
@@ -149,17 +148,17 @@ impl<'a> Builder<'a> {
                 format!("{column} is true or false: count with COUNT(*) FILTER (WHERE {column})")
             }
             Kind::Days(_) => format!(
-                "{own} holds days, and numbers are needed: take EXTRACT(YEAR FROM {own}), or GROUP BY \
+                "{own} holds dates, but numbers are needed: use EXTRACT(YEAR FROM {own}), or GROUP BY \
                  DATE_TRUNC('month', {own})"
             ),
             Kind::Text { .. } => format!(
-                "{column} holds texts, and numbers are needed: use COUNT({column}) or GROUP BY {column}"
+                "{column} holds text, but numbers are needed: use COUNT({column}) or GROUP BY {column}"
             ),
         };
         refuse(name.at, problem)
     }
 
-    /// What groups go by.
+    /// Compiles a grouping key.
     fn key(&mut self, part: &Part) -> Result<Key, Refusal> {
         let (name, most) = (&part.column, self.options.most_values);
         let (column, kind) = self.columns.find(name)?;
@@ -180,7 +179,7 @@ impl<'a> Builder<'a> {
                     Some(values) => Ok(Key::Numbers { column, values }),
                     None => {
                         let problem = format!(
-                            "{own} has more than {most} of them: use wider ones, as in DATE_TRUNC('month', {own})"
+                            "{own} has more than {most} periods: use wider ones, as in DATE_TRUNC('month', {own})"
                         );
                         refuse(name.at, problem)
                     }
@@ -208,7 +207,7 @@ impl<'a> Builder<'a> {
         if !(width > 0.0 && part.times.is_finite()) {
             return refuse(name.at, "bands need a width above 0");
         }
-        // One more at either end has what lies beyond the bounds, which is none of the groups.
+        // An extra bin at each end collects out-of-bounds values, which belong to no group.
         match bands(*min, *max, width).filter(|(_, count)| *count as usize + 2 <= most) {
             Some((first, count)) => {
                 let (first, count) = (first - 1, count + 2);
@@ -264,7 +263,7 @@ impl<'a> Builder<'a> {
         parts.iter().map(|part| self.having(part, outputs)).collect()
     }
 
-    /// The group that a column, or a band, is.
+    /// Resolves a column or binned column to its `GROUP BY` key.
     fn group(&self, part: &Part) -> Result<Formula, Refusal> {
         let is = |group: &Part| group.column.is(&part.column) && group.width == part.width;
         let Some((place, (group, _))) = (0..).zip(&self.groups).find(|(_, (group, _))| is(group))
@@ -283,7 +282,7 @@ impl<'a> Builder<'a> {
         Ok(Formula::Combined { left: Box::new(left), by, right: Box::new(right) })
     }
 
-    /// The table of sums over the rows with this condition.
+    /// Returns the index of the table of sums with this filter, adding it if needed.
     fn table(&mut self, filter: Option<Filter>) -> usize {
         let plain =
             |tally: &Tally| tally.bands.is_none() && !tally.persons && tally.filter == filter;
@@ -312,7 +311,7 @@ impl<'a> Builder<'a> {
         table as u32
     }
 
-    /// A table that counts and does nothing else.
+    /// Returns the index of a count-only table, adding it if needed.
     fn counting(&mut self, tally: Tally) -> u32 {
         let known = self.tables.iter().position(|known| *known == tally);
         let place = known.unwrap_or_else(|| {
@@ -337,8 +336,8 @@ impl<'a> Builder<'a> {
             Aggregate::Persons(name) => {
                 let person = self.options.person.as_ref();
                 if !person.is_some_and(|person| same(&person.column, &name.text)) {
-                    let problem = "COUNT(DISTINCT ...) counts persons, where the budget is theirs, and nothing else: \
-                                   other values cannot be told apart across agencies";
+                    let problem = "COUNT(DISTINCT ...) counts persons only, and only where the privacy unit is a person: other \
+                     values cannot be told apart across agencies";
                     return refuse(at, problem);
                 }
                 let tally = Tally { filter, persons: true, rows: true, ..Tally::default() };
@@ -400,14 +399,14 @@ impl<'a> Builder<'a> {
         })
     }
 
-    /// What a quantile goes by: every number, where few are listed, else bands.
+    /// Returns a quantile's histogram key: the listed values if there are few, and bins otherwise.
     fn ranks(&mut self, name: &Name, column: String) -> Result<Key, Refusal> {
         let (_, kind) = self.columns.find(name)?;
         let (min, max, values) = match kind.as_ref() {
             Kind::Number { min, max, values } => (min, max, values),
             Kind::Text { numbers: Some((min, max)), .. } => (min, max, &None),
             Kind::Days(_) => {
-                let problem = "a quantile needs numbers: GROUP BY DATE_TRUNC('month', ...) shows where days lie";
+                let problem = "a quantile needs numbers: GROUP BY DATE_TRUNC('month', ...) shows the distribution of dates";
                 return refuse(name.at, problem);
             }
             _ => return refuse(name.at, "a quantile needs numbers"),
@@ -433,7 +432,7 @@ fn ordered(x: &str, y: &str) -> Vec<String> {
     columns
 }
 
-/// The first band of this width between two bounds, and how many there are.
+/// Returns the first index and the number of the bins of this width that cover the bounds.
 fn bands(min: f64, max: f64, width: f64) -> Option<(i64, u32)> {
     let (first, last) = ((min / width).floor(), (max / width).floor());
     let count = last - first + 1.0;
@@ -441,7 +440,7 @@ fn bands(min: f64, max: f64, width: f64) -> Option<(i64, u32)> {
     fits.then_some((first as i64, count as u32))
 }
 
-/// A number that people would choose: 1, 2 or 5 with zeros.
+/// Rounds up to 1, 2 or 5 times a power of ten.
 fn round(width: f64) -> f64 {
     let power = 10.0_f64.powf(width.log10().floor());
     let near = [1.0, 2.0, 5.0, 10.0].into_iter().find(|step| step * power >= width);

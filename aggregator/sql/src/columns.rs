@@ -1,4 +1,4 @@
-//! The columns that a question reads: what is known of each, and how agencies understand its cells.
+//! Resolves the columns that a query reads, and determines how nodes parse their cells.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,14 +10,14 @@ use crate::question::Name;
 use crate::refusal::{Refusal, refuse};
 use crate::schema::{Days, Kind, Schema};
 
-/// A column of a question, by its name there.
+/// A column's name in the compiled query, and its type.
 pub(crate) type Known<'a> = (String, Cow<'a, Kind>);
 
-/// The columns of a question as it grows.
+/// The columns used so far by the query being compiled.
 pub(crate) struct Columns<'a> {
     schema: &'a Schema,
     pub(crate) read: BTreeMap<String, Column>,
-    /// Columns of texts that are taken for what they are, and for numbers.
+    /// Text columns used as text; `numbers` has those used as numbers.
     texts: BTreeSet<String>,
     numbers: BTreeSet<String>,
 }
@@ -27,7 +27,7 @@ impl<'a> Columns<'a> {
         Self { schema, read: BTreeMap::new(), texts: BTreeSet::new(), numbers: BTreeSet::new() }
     }
 
-    /// Reads a column, or what is taken of its days.
+    /// Resolves a column or its date part, and adds it to the columns read.
     pub(crate) fn find(&mut self, name: &Name) -> Result<Known<'a>, Refusal> {
         let (own, kind) = self.schema.find(name)?;
         let lacks_times = |days: &Days| TimePart::Unit(days.unit).is_of_days();
@@ -36,14 +36,14 @@ impl<'a> Columns<'a> {
             _ => None,
         };
         if name.part.is_some_and(|part| !part.is_of_days()) && days.is_some_and(lacks_times) {
-            return refuse(name.at, format!("{own} has days alone, and no time of the day"));
+            return refuse(name.at, format!("{own} has dates only, without a time of day"));
         }
         match (kind, name.part) {
             (Kind::Days(days), part) => {
                 Ok(self.time(own, days, part.unwrap_or(TimePart::Unit(days.unit))))
             }
             (Kind::Text { days: Some(days), .. }, Some(part)) => Ok(self.time(own, days, part)),
-            // Of times of the day the hour is known, too.
+            // Fields such as the hour can also be extracted from times of day.
             (Kind::Text { values: Some(values), .. }, Some(part))
                 if !part.is_of_days()
                     && matches!(part, TimePart::Field(_))
@@ -56,7 +56,7 @@ impl<'a> Columns<'a> {
             }
             (_, Some(_)) => refuse(
                 name.at,
-                format!("{own} is not known to hold days, and this takes a part of them"),
+                format!("{own} is not known to hold dates, which this expression needs"),
             ),
             (kind, None) => {
                 self.read.entry(own.to_owned()).or_insert_with(|| match kind {
@@ -67,7 +67,7 @@ impl<'a> Columns<'a> {
                     Kind::Text { values, .. } => {
                         Column::Text { values: values.clone().unwrap_or_default() }
                     }
-                    // Above.
+                    // Handled by the first arm.
                     Kind::Days(_) => Column::Text { values: Vec::new() },
                 });
                 Ok((own.to_owned(), Cow::Borrowed(kind)))
@@ -75,13 +75,13 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// Says that a question tells the column's texts apart.
+    /// Marks a column as used as text.
     pub(crate) fn take_texts(&mut self, name: &Name, own: &str) -> Result<(), Refusal> {
         self.texts.insert(own.to_owned());
         self.check_taken(name, own)
     }
 
-    /// Takes a column of texts for numbers: cells that are none count as missing.
+    /// Marks a text column as numeric. Non-numeric cells count as missing.
     pub(crate) fn take_numbers(
         &mut self,
         name: &Name,
@@ -93,16 +93,16 @@ impl<'a> Columns<'a> {
         self.check_taken(name, own)
     }
 
-    /// No column is both in one question.
+    /// Rejects a column that one query uses as both text and numbers.
     fn check_taken(&self, name: &Name, own: &str) -> Result<(), Refusal> {
         if self.texts.contains(own) && self.numbers.contains(own) {
-            let problem = "is taken for numbers and for texts in one question: ask two";
+            let problem = "is used as both numbers and text in one query: run two queries";
             return refuse(name.at, format!("{} {problem}", name.text));
         }
         Ok(())
     }
 
-    /// Lets a column of texts tell one more value apart.
+    /// Adds a value to a text column's list of distinct values.
     pub(crate) fn list(&mut self, own: &str, value: &str) {
         if let Some(Column::Text { values }) = self.read.get_mut(own)
             && !values.iter().any(|known| known == value)
@@ -111,13 +111,13 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// Reads days, or what is taken of them.
+    /// Adds a date column, or a part of it, to the columns read.
     pub(crate) fn time(&mut self, own: &str, days: &Days, part: TimePart) -> Known<'a> {
         let (min, max) = part.bounds(days.first, days.last);
         let (min, max) = (min as f64, max as f64);
         let column = own.to_owned();
         let read = Column::Time { column, part, min, max: above(min, max) };
-        // A name of its own, unless the table has a column that is called so.
+        // A date part gets a derived name, with primes appended if that name is taken.
         let mut name =
             if part == TimePart::Unit(days.unit) { own.to_owned() } else { called(part, own) };
         while self.read.get(&name).is_some_and(|known| *known != read) {

@@ -1,5 +1,5 @@
-//! A column compared with a constant. Both are read as values of the column's kind: a number, a day, or a code in any
-//! spelling. What no row can be is said before anybody is asked.
+//! Compiles the comparison of a column with a constant. Both are read in the column's type: a number, a date, or a code
+//! in any spelling. Constants that no row can match are reported before the query is sent.
 
 use tributary_job::query::{Comparison, Filter, TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
@@ -13,22 +13,22 @@ use crate::range::range;
 use crate::refusal::{Refusal, refuse};
 use crate::schema::{Days, Kind};
 
-/// Values that a message names.
+/// Maximum values listed in a message.
 const NAMED: usize = 8;
 
-/// A condition on rows, and what is to be said of it.
+/// A compiled comparison with an optional remark.
 pub(crate) struct Compared {
     pub(crate) filter: Filter,
-    /// What rows meet that compare otherwise, where some do not compare at all.
+    /// The negated filter, if some rows are incomparable and match neither.
     pub(crate) opposite: Option<Filter>,
     pub(crate) remark: Option<Remark>,
 }
 
-/// What whoever asks should know of a comparison.
+/// A remark to the user about a comparison.
 pub(crate) enum Remark {
-    /// No row can meet it, or every one does: probably a slip.
+    /// The comparison matches no row or every row, which is probably a mistake.
     Unknown(String),
-    /// It means less than one may think.
+    /// The comparison is narrower than the user may expect.
     Note(String),
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn compare(
             let Some(to) = number(constant) else { return wrong("numbers") };
             if to.abs() >= EXACT {
                 let problem = format!(
-                    "numbers from {EXACT} on cannot be told apart; describe {own} as texts where it is a name"
+                    "numbers from {EXACT} on cannot be told apart; describe {own} as text if it is an identifier"
                 );
                 return refuse(name.at, problem);
             }
@@ -70,7 +70,7 @@ pub(crate) fn compare(
             let listed = is != Comparison::Equal || values.as_ref().is_none_or(lists);
             let compared = Compared::from(Filter::Compare { column, is, to });
             Ok(compared.unless(listed && can_hold(is, to, *min, *max), || {
-                let never = if listed { "" } else { ", and is never this" };
+                let never = if listed { "" } else { ", and never has this value" };
                 format!("{} lies between {min} and {max}{never}", called(name))
             }))
         }
@@ -88,7 +88,7 @@ pub(crate) fn compare(
         (Kind::Days(_), _) => refuse(
             name.at,
             format!(
-                "{own} holds days: compare it with one, as in '2013-01-31', or take EXTRACT(YEAR FROM {own})"
+                "{own} holds dates: compare it with a date, as in '2013-01-31', or use EXTRACT(YEAR FROM {own})"
             ),
         ),
         (Kind::Text { .. }, Constant::Truth(_)) => wrong("texts"),
@@ -101,7 +101,7 @@ pub(crate) fn compare(
     }
 }
 
-/// What a column, or a part of one, is called in a sentence.
+/// Names a column or date part in a message.
 fn called(name: &Name) -> String {
     match name.part {
         Some(part) => format!("the {} of {}", part.in_words(), name.text),
@@ -117,7 +117,7 @@ pub(crate) fn number(constant: &Constant) -> Option<f64> {
     }
 }
 
-/// Whether any number between two bounds compares so.
+/// Returns whether any number within the bounds can satisfy the comparison.
 fn can_hold(is: Comparison, to: f64, min: f64, max: f64) -> bool {
     match is {
         Comparison::Less | Comparison::LessOrEqual => to >= min,
@@ -126,7 +126,7 @@ fn can_hold(is: Comparison, to: f64, min: f64, max: f64) -> bool {
     }
 }
 
-/// A column of days, or of their beginnings of weeks, months and so on.
+/// Compiles a comparison on a date column, which may be truncated to weeks, months or another unit.
 pub(crate) fn day(
     name: &Name,
     column: String,
@@ -137,13 +137,13 @@ pub(crate) fn day(
     let own = &name.text;
     let Some((moment, offset)) = Moment::parse_dated(text) else {
         let problem = format!(
-            "{own} holds days, and {text:?} is none that means one day alone: write '2013-01-31'"
+            "{own} holds dates, and {text:?} is not an unambiguous date: write '2013-01-31'"
         );
         return refuse(name.at, problem);
     };
     if offset.is_some() {
         let problem = format!(
-            "{own} is told by the clock at each agency, which may be another than that of '{text}': write the time \
+            "{own} is in each agency's local time zone, which may differ from that of '{text}': write the time \
              without an offset, as in '{moment}'"
         );
         return refuse(name.at, problem);
@@ -151,10 +151,10 @@ pub(crate) fn day(
     let part = TimePart::Unit(days.unit);
     if part == TimePart::Unit(TimeUnit::Day) && !part.begins(moment) {
         let problem =
-            format!("{own} has no times, so compare it with a day alone: '{text}' is within one");
+            format!("{own} has no times, so compare it with a date only: '{text}' includes a time");
         return refuse(name.at, problem);
     }
-    // A moment within a unit lies behind its beginning.
+    // A timestamp inside a unit is later than the unit's start.
     let (at, begins) = (part.of(moment), part.begins(moment));
     let is_equal = is == Comparison::Equal;
     let counted = match is {
@@ -164,7 +164,7 @@ pub(crate) fn day(
     };
     let (min, max) = part.bounds(days.first, days.last);
     if is_equal && !begins {
-        // No beginning is within: neither above nor below.
+        // No truncated value can equal this timestamp, so build a filter that never matches.
         let beside = |is| Filter::Compare { column: column.clone(), is, to: at as f64 };
         let never = Filter::All(vec![beside(Comparison::Less), beside(Comparison::Greater)]);
         let begins = part.name(at as f64).unwrap_or_default();
@@ -188,7 +188,7 @@ pub(crate) fn day(
     }))
 }
 
-/// A code, in whatever spelling.
+/// Compiles an equality test on a text column, accepting any spelling of the code.
 fn equal(
     columns: &mut Columns<'_>,
     name: &Name,
@@ -215,7 +215,7 @@ fn equal(
         }
         let words = values.iter().map(String::as_str).filter(|_| exact_number(text).is_none());
         let meant = nearest(text, words);
-        let meant = meant.map(|meant| format!(": is '{meant}' meant?")).unwrap_or_default();
+        let meant = meant.map(|meant| format!(": did you mean '{meant}'?")).unwrap_or_default();
         let shown: Vec<&str> = values.iter().take(NAMED).map(String::as_str).collect();
         let more = values.len().saturating_sub(NAMED);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };

@@ -10,7 +10,7 @@ use crate::value::{Scope, column, place, unsupported, value, written_number};
 const NO_FUNCTION: &str =
     "functions cannot be used here: conditions on groups go into HAVING, as COUNT(*) > 100 does";
 
-/// The parts of a chain of `AND`, or of `OR`, however long it is.
+/// Flattens a chain of `AND` or `OR` of any length into its operands.
 fn chain<'a>(expr: &'a Expr, by: &BinaryOperator) -> Vec<&'a Expr> {
     let (mut open, mut parts) = (vec![expr], Vec::new());
     while let Some(expr) = open.pop() {
@@ -24,7 +24,7 @@ fn chain<'a>(expr: &'a Expr, by: &BinaryOperator) -> Vec<&'a Expr> {
     parts
 }
 
-/// How two sides are compared, and whether the answer is turned round.
+/// Returns an operator's comparison and whether it is negated.
 fn comparison(op: &BinaryOperator) -> Option<(Comparison, bool)> {
     Some(match op {
         BinaryOperator::Eq => (Comparison::Equal, false),
@@ -37,7 +37,7 @@ fn comparison(op: &BinaryOperator) -> Option<(Comparison, bool)> {
     })
 }
 
-/// A condition on rows.
+/// Parses a row condition.
 pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal> {
     let not = |condition: Condition| Condition::Not(Box::new(condition));
     let turned = |condition, negated: bool| if negated { not(condition) } else { condition };
@@ -46,13 +46,13 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
     };
     let named = |expr: &Expr| column(expr, scope).ok_or_else(|| alone(expr));
     let missing = |expr: &Expr| Ok::<_, Refusal>(Condition::Missing(named(expr)?));
-    // IS TRUE and its like know nothing of a third value.
+    // `IS TRUE` and related tests never yield NULL.
     let certain = |expr: &Expr, truth: bool| {
         let name = named(expr)?;
         let is = Condition::Compare(name.clone(), Comparison::Equal, Constant::Truth(truth));
         Ok::<_, Refusal>(Condition::All(vec![is, not(Condition::Missing(name))]))
     };
-    // The same, or both missing.
+    // Null-safe equality: equal, or both NULL.
     let same = |column: &Expr, value: &Expr| {
         let name = named(column)?;
         if matches!(value, Expr::Value(value) if value.value == Literal::Null) {
@@ -71,7 +71,7 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
         Expr::BinaryOp { left, op, right } => {
             let Some((is, negated)) = comparison(op) else {
                 let problem =
-                    format!("{op} is not supported here: =, <>, <, <=, >, >=, IN and BETWEEN are");
+                    format!("{op} is not supported here: use =, <>, <, <=, >, >=, IN or BETWEEN");
                 return refuse(place(expr), problem);
             };
             let (name, is, constant) = match (column(left, scope), column(right, scope)) {
@@ -79,7 +79,7 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
                 (None, Some(name)) => (name, is.turned(), constant(left)?),
                 (Some(_), Some(other)) => {
                     let problem = format!(
-                        "columns are compared with constants; is '{}' meant, in single quotation marks?",
+                        "columns are compared with constants; did you mean '{}', in single quotation marks?",
                         other.text
                     );
                     return refuse(other.at, problem);
@@ -122,7 +122,7 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
     }
 }
 
-/// Why something that is not a column cannot be compared.
+/// Returns the error for an operand that is not a plain column or constant.
 fn alone(expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Value(_) => {
@@ -147,7 +147,7 @@ fn constant(expr: &Expr) -> Result<Constant, Refusal> {
             _ => return Err(alone(expr)),
         },
         Expr::Value(value) => &value.value,
-        // What a text means follows from the column that it is compared with.
+        // The type of the compared column determines how the string is read.
         Expr::TypedString(typed) => &typed.value.value,
         _ => return Err(alone(expr)),
     };
@@ -164,7 +164,7 @@ fn constant(expr: &Expr) -> Result<Constant, Refusal> {
     }
 }
 
-/// A condition on groups.
+/// Parses a `HAVING` condition.
 pub(crate) fn having(expr: &Expr, scope: &Scope) -> Result<Having, Refusal> {
     let not = |having: Having| Having::Not(Box::new(having));
     let turned = |having, negated: bool| if negated { not(having) } else { having };

@@ -1,4 +1,4 @@
-//! What an answer costs each agency, in the terms of its budget book.
+//! The privacy cost of a query to each agency, as its budget ledger accounts it.
 
 use std::fmt;
 
@@ -6,23 +6,23 @@ use tributary_dp::account::AccountTerms;
 use tributary_dp::{DpError, JobPrivacy, Release};
 use tributary_job::Plan;
 
-/// Delta of a question, and of the budget that it is compared with.
+/// Delta of a query and of the reference budget.
 pub const DELTA: f64 = 1e-6;
 
-/// Epsilon of the budget that a question is compared with.
+/// Epsilon of the reference budget.
 const BUDGET: f64 = 4.0;
 
-/// The cost of one question.
+/// The privacy cost of one query.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Cost {
-    /// Epsilon of the question alone.
+    /// Epsilon of the query alone.
     pub epsilon: f64,
-    /// Share of a new budget of epsilon 4, as an agency's book adds up.
+    /// Fraction of an unused budget of epsilon 4, under the ledger's composition.
     pub share: f64,
 }
 
 impl Cost {
-    /// Of one release.
+    /// Computes the cost of one release.
     ///
     /// # Errors
     /// From the accountant.
@@ -35,7 +35,7 @@ impl Cost {
         Ok(Self { epsilon: epsilon.epsilon, share })
     }
 
-    /// Returns the cost of a question's one attempt, or of all rounds of an analysis; `None` without noise.
+    /// Returns the cost of a query's one attempt, or of all rounds of an analysis; `None` without noise.
     ///
     /// # Errors
     /// From the accountant.
@@ -68,7 +68,7 @@ mod tests {
 
     use super::*;
 
-    /// What the guide promises: so many questions fit into a budget.
+    /// Checks the guide's figures for how many queries fit in a budget.
     #[test]
     fn twice_the_noise_is_a_quarter_of_the_cost() {
         let cost = |noise_multiplier| {

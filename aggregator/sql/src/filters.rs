@@ -1,8 +1,7 @@
-//! Conditions on rows as agencies understand them.
+//! Compiles row conditions to the filters that nodes evaluate.
 //!
-//! SQL knows three answers, and a cell that cannot be compared gives neither yes nor no: `K` is not above 6, and not at
-//! most 6 either. Lists of values know yes and no alone. So each condition comes with its opposite, where that is not
-//! simply the rest.
+//! SQL has three-valued logic: an incomparable cell such as `K` is neither above 6 nor at most 6. Value lists are
+//! two-valued, so each condition carries an explicit negation where that differs from its complement.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +32,7 @@ impl From<Filter> for Both {
 }
 
 impl Builder<'_> {
-    /// A condition on rows.
+    /// Compiles a row condition.
     pub(crate) fn filter(&mut self, condition: &Condition) -> Result<Filter, Refusal> {
         self.both(condition).map(|both| both.is)
     }
@@ -53,7 +52,7 @@ impl Builder<'_> {
                 let (column, kind) = self.columns.find(name)?;
                 if *kind != Kind::Truth {
                     let problem =
-                        format!("{column} is not a truth value: compare it, as in {column} > 5");
+                        format!("{column} is not a boolean: compare it, as in {column} > 5");
                     return refuse(name.at, problem);
                 }
                 Filter::In { column, values: vec!["true".to_owned()] }.into()
@@ -62,7 +61,7 @@ impl Builder<'_> {
         })
     }
 
-    /// Several conditions as one, and what their opposites are together.
+    /// Combines conditions with `by`, and their negations with `opposites_by`.
     fn joined(
         &mut self,
         parts: &[Condition],
@@ -75,7 +74,7 @@ impl Builder<'_> {
         Ok(Both { is: by(parts.into_iter().map(|part| part.is).collect()), is_not })
     }
 
-    /// Compares a column with a constant. What no row can be is refused, or where it costs nothing said.
+    /// Compiles a comparison. A constant that no row can match is an error, or a remark if the query costs no budget.
     fn compare(
         &mut self,
         name: &Name,
@@ -98,7 +97,7 @@ impl Builder<'_> {
     }
 }
 
-/// Any of some conditions. Values of one column, as in a list, are asked for at once.
+/// Builds a disjunction, merging value lists on the same column.
 fn any(parts: Vec<Filter>) -> Filter {
     let (mut all, mut listed): (Vec<Filter>, BTreeMap<String, Vec<String>>) = Default::default();
     for part in parts {

@@ -1,4 +1,4 @@
-//! What a question costs and how exact its answer will be, before anybody is asked.
+//! Predicts a query's privacy cost and accuracy before it is submitted.
 
 use tributary_dp::{DpError, Release};
 use tributary_job::Version;
@@ -6,29 +6,29 @@ use tributary_job::query::{Accuracy, QuerySpec};
 
 use crate::Cost;
 
-/// Rows of a group for which the width of intervals is predicted.
+/// Group sizes, in rows, for which interval widths are predicted.
 const EXAMPLES: [f64; 3] = [1e3, 1e4, 1e5];
 
-/// Standard deviations within which noise stays in 95 of 100 cases.
+/// Half-width of a 95 % normal interval, in standard deviations.
 const WITHIN: f64 = 1.96;
 
-/// What a question costs and how exact its answer will be.
+/// A query's predicted privacy cost and accuracy.
 #[derive(Debug, Clone)]
 pub struct Forecast {
-    /// What is asked and what leaves each agency, in words.
+    /// A description of the query and of the data that leaves each agency.
     pub words: Vec<String>,
     /// The cost.
     pub cost: Cost,
-    /// Rows of a group.
+    /// The example group sizes, in rows.
     pub rows: [f64; 3],
-    /// For each column of figures: its name, and half the width of its interval for groups of so many rows.
+    /// Each numeric output's name and interval half-width at each example group size.
     pub widths: Vec<(String, [Option<f64>; 3])>,
     /// Half the width of a count's interval, rows.
     pub count: f64,
 }
 
 impl Forecast {
-    /// Of a question whose one release is over so many agencies.
+    /// Computes the forecast for a query with one release over `agencies` agencies.
     ///
     /// # Errors
     /// From the accountant.

@@ -1,14 +1,13 @@
-//! Questions in SQL, and their answers as tables.
+//! Compiles SQL queries and formats their answers.
 //!
-//! One `SELECT` over one table becomes a [`QuerySpec`](tributary_job::query::QuerySpec) in two steps: [`Question::parse`]
-//! needs nothing but the text, and [`Question::ask`] what is publicly known of the table's columns. What cannot be asked
-//! of records that stay where they are is refused with its place in the text and what to do instead.
+//! One `SELECT` over one table becomes a [`QuerySpec`](tributary_job::query::QuerySpec) in two steps:
+//! [`Question::parse`] needs only the text, and [`Question::ask`] needs the table's public schema. SQL that cannot run
+//! on federated data is rejected with its location and an alternative.
 //!
-//! Agencies never see SQL: they get the typed question. So no node links the parser, and nothing here knows records or
-//! who is asked. Any text ends in a question or a [`Refusal`].
+//! Agencies receive the compiled query and never SQL, so no node links the parser. This crate has no access to records
+//! or agencies. Every input yields either a query or a [`Refusal`].
 //!
-//! [`Forecast`] says what a question costs before it is asked, and [`show`] writes its answer down: the same for real
-//! agencies and for simulated ones.
+//! [`Forecast`] predicts a query's cost, and [`show`] formats its answer, for real and simulated agencies alike.
 
 mod ask;
 mod columns;

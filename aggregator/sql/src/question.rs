@@ -1,11 +1,11 @@
-//! A question as it was typed: its parts by name, each with its place, before anything is known of the columns.
+//! The syntax tree of a query, with source locations, before columns are resolved.
 
 use sqlparser::tokenizer::Location;
 use tributary_job::query::{Comparison, MAX_DEPTH, Operator, TimePart};
 
 use crate::refusal::{Refusal, refuse};
 
-/// A `SELECT` that can be asked, as far as its text says.
+/// A parsed `SELECT` that uses only supported syntax.
 #[derive(Debug, Clone)]
 pub struct Question {
     pub(crate) table: String,
@@ -26,7 +26,7 @@ pub(crate) struct Output {
     pub(crate) at: Location,
 }
 
-/// A column of the table, or what is taken of its days.
+/// A column reference, optionally with a date or time part.
 #[derive(Debug, Clone)]
 pub(crate) struct Name {
     pub(crate) text: String,
@@ -34,7 +34,7 @@ pub(crate) struct Name {
     pub(crate) at: Location,
 }
 
-/// What rows are told apart by: a column, or `FLOOR(column / width) * times`.
+/// A grouping key: a column, or `FLOOR(column / width) * times`.
 #[derive(Debug, Clone)]
 pub(crate) struct Part {
     pub(crate) column: Name,
@@ -50,26 +50,26 @@ pub(crate) enum Condition {
     Not(Box<Condition>),
     Compare(Name, Comparison, Constant),
     Missing(Name),
-    /// A column of truth values by itself.
+    /// A boolean column used as a condition.
     Holds(Name),
 }
 
-/// What a column is compared with.
+/// A literal with which a column is compared.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Constant {
-    /// A number, and how it is written: a code has more digits than a number can tell apart.
+    /// A number and its source text, because a code may have more digits than `f64` can represent.
     Number(f64, String),
     Text(String),
     Truth(bool),
 }
 
-/// A number of the answer.
+/// A result expression.
 #[derive(Debug, Clone)]
 pub(crate) enum Value {
     Number(f64),
     Part(Part),
     Aggregate(Aggregate, Option<Condition>, Location),
-    /// A column of the answer, by its place.
+    /// An output column, by index.
     Output(usize),
     Root(Box<Value>),
     Combined(Box<Value>, Operator, Box<Value>),
@@ -83,10 +83,10 @@ pub(crate) enum Aggregate {
     Persons(Name),
     Sum(Name),
     Mean(Name),
-    /// Of a sample, if so.
+    /// The sample variance if the flag is set, and the population variance otherwise.
     Variance(Name, bool),
     Correlation(Name, Name),
-    /// Of y by x.
+    /// `REGR_SLOPE(y, x)`.
     Slope(Name, Name),
     /// `SUM(weight * column)`, as the column and the weight.
     WeightedSum(Name, Name),
@@ -105,7 +105,7 @@ pub(crate) enum Having {
     Missing(Value),
 }
 
-/// A sorting.
+/// An `ORDER BY` term.
 #[derive(Debug, Clone)]
 pub(crate) struct Order {
     pub(crate) value: Value,
@@ -114,7 +114,7 @@ pub(crate) struct Order {
 }
 
 impl Question {
-    /// Parses the condition of a `--where` option, as a question that counts the matching rows.
+    /// Parses the condition of a `--where` option, as a query that counts the matching rows.
     ///
     /// # Errors
     /// If the text is anything but one condition. Positions are those in `SELECT COUNT(*) FROM t WHERE condition`.
@@ -135,12 +135,12 @@ impl Question {
         )
     }
 
-    /// The table that it is about.
+    /// Returns the name of the queried table.
     pub fn table(&self) -> &str {
         &self.table
     }
 
-    /// The columns of which something has to be known before it can be asked, as they are typed, each once.
+    /// Returns the distinct columns that the schema must describe, as the query spells them.
     pub fn columns(&self) -> Vec<String> {
         let mut names = Names::default();
         self.outputs.iter().for_each(|output| output.value.names(&mut names));
@@ -152,7 +152,7 @@ impl Question {
     }
 }
 
-/// Names, each once, whatever its letters' case.
+/// A case-insensitive set of names.
 #[derive(Default)]
 struct Names(Vec<String>);
 
@@ -164,13 +164,13 @@ impl Names {
     }
 }
 
-/// Whether two names are one: SQL does not care for the case of letters.
+/// Compares two names case-insensitively, as SQL does.
 pub(crate) fn same(a: &str, b: &str) -> bool {
     a == b || a.to_lowercase() == b.to_lowercase()
 }
 
 impl Name {
-    /// Whether both are the same of each row.
+    /// Returns whether both refer to the same column and date part.
     pub(crate) fn is(&self, other: &Self) -> bool {
         same(&self.text, &other.text) && self.part == other.part
     }
@@ -185,7 +185,7 @@ impl Condition {
         }
     }
 
-    /// Where the first column of it stands.
+    /// Returns the location of the condition's first column.
     pub(crate) fn place(&self) -> Option<Location> {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().find_map(Self::place),
@@ -194,7 +194,7 @@ impl Condition {
         }
     }
 
-    /// Levels of conditions within conditions.
+    /// Returns the nesting depth.
     pub(crate) fn depth(&self) -> usize {
         match self {
             Self::All(parts) | Self::Any(parts) => {
@@ -219,7 +219,7 @@ impl Having {
         }
     }
 
-    /// Whether nothing in it is deeper than a question may be.
+    /// Returns whether the condition and its operands are within the nesting limits.
     pub(crate) fn is_shallow(&self, most: usize) -> bool {
         let Some(rest) = most.checked_sub(1) else { return false };
         match self {
@@ -250,7 +250,7 @@ impl Value {
         }
     }
 
-    /// Levels of values within values.
+    /// Returns the nesting depth.
     pub(crate) fn depth(&self) -> usize {
         match self {
             Self::Root(of) => 1 + of.depth(),
@@ -261,7 +261,7 @@ impl Value {
 }
 
 impl Aggregate {
-    /// Columns whose kind matters; whose a row is does not.
+    /// Returns the columns whose type matters, which excludes the person identifier.
     fn columns(&self) -> Vec<&Name> {
         match self {
             Self::Rows | Self::Persons(_) => Vec::new(),

@@ -1,6 +1,6 @@
-//! Ranges of a column that holds texts: of the numbers among them, of the days or times, or by letters.
+//! Range comparisons on text columns: numeric, by date or time, or lexicographic.
 //!
-//! What is none of these is in no range and beyond none, as a missing cell is.
+//! A value that cannot be compared is neither inside nor outside the range, like NULL.
 
 use tributary_job::query::{Comparison, Filter, TimePart};
 use tributary_value::calendar::time_of_day;
@@ -13,13 +13,13 @@ use crate::question::{Constant, Name};
 use crate::refusal::{Refusal, refuse};
 use crate::schema::Kind;
 
-/// Values that a note names.
+/// Maximum values listed in a note.
 const NAMED: usize = 3;
 
-/// What the values of a column are compared as, for a message.
+/// The name of the comparison type, for messages.
 type Order = &'static str;
 
-/// A range of a column that holds texts.
+/// Compiles a range comparison on a text column.
 pub(crate) fn range(
     columns: &mut Columns<'_>,
     name: &Name,
@@ -29,19 +29,19 @@ pub(crate) fn range(
     constant: &Constant,
 ) -> Result<Compared, Refusal> {
     let Kind::Text { values, numbers, days } = kind else {
-        return refuse(name.at, format!("{} holds no texts", name.text));
+        return refuse(name.at, format!("{} does not hold text", name.text));
     };
     let own = &name.text;
     let text = match constant {
         Constant::Text(text) | Constant::Number(_, text) => text,
-        Constant::Truth(_) => return refuse(name.at, format!("{own} holds texts")),
+        Constant::Truth(_) => return refuse(name.at, format!("{own} holds text")),
     };
     if let (Some(days), Constant::Text(text)) = (days, constant) {
         let part = TimePart::Unit(days.unit);
         let (column, _) = columns.time(own, days, part);
         return day(name, column, days, is, text);
     }
-    // `'9'` is a number beside numbers, and a code beside codes.
+    // `'9'` is a number in a column of numbers, and a code in a column of codes.
     let are_codes = values.iter().flatten().any(|value| is_coded(value));
     let is_number = matches!(constant, Constant::Number(..)) || (!are_codes && !is_coded(text));
     let as_number = number(constant).filter(|_| is_number);
@@ -64,11 +64,11 @@ pub(crate) fn range(
         let problem = match constant {
             Constant::Number(..) => {
                 format!(
-                    "{own} holds texts, and {text} is a number: write '{text}' to go by letters"
+                    "{own} holds text, but {text} is a number: write '{text}' to compare alphabetically"
                 )
             }
             _ => format!(
-                "'{text}' is a day, and no value of {own} is written like one: '{}' is not",
+                "'{text}' is a date, but no value of {own} is written like one: '{}' is not",
                 values.first().map_or("", String::as_str)
             ),
         };
@@ -93,7 +93,7 @@ pub(crate) fn range(
         let more = if others.len() > NAMED { " and others" } else { "" };
         let named = named.collect::<Vec<_>>().join(", ");
         Remark::Note(format!(
-            "values of {own} that are no {order} are in no range of them: {named}{more}"
+            "values of {own} that are not {order} match no range: {named}{more}"
         ))
     });
     let (filter, opposite) = (chosen(true), Some(chosen(false)).filter(|_| !others.is_empty()));
@@ -102,8 +102,8 @@ pub(crate) fn range(
     Ok(compared.unless(is_known, || format!("no value of {own} is in this range")))
 }
 
-/// What values are compared as, and whether each is in a range; `None` for those that are not compared. The constant comes
-/// as it was typed, with the number that it is, and whether it was typed as one.
+/// Returns the comparison type and whether each value is in the range, with `None` for incomparable values. The
+/// constant is given as its text, its numeric value, and whether it was a numeric literal.
 fn ordered(
     values: &[String],
     is: Comparison,
@@ -114,7 +114,7 @@ fn ordered(
         let within: Vec<Option<bool>> = values.iter().map(holds).collect();
         within.iter().any(Option::is_some).then_some(within)
     };
-    // Beyond what floating point tells apart.
+    // Compare as integers where `f64` would lose precision.
     let whole = |value: &str| value.parse().ok().or_else(|| Some(exact_number(value)? as i128));
     if let Some(to) = as_number.filter(|to| to.abs() >= EXACT).and_then(|_| whole(text))
         && let Some(within) = by(&|value| Some(whole(value)?.cmp(&to)))
@@ -136,7 +136,7 @@ fn ordered(
     {
         return Some(("times", within));
     }
-    // `2013-02` and `2013-W06` follow each other as their letters do; `10. 2.` does not.
+    // `2013-02` and `2013-W06` sort lexicographically; `10. 2.` does not.
     let has_year = |value: &String| value.bytes().take(4).filter(u8::is_ascii_digit).count() == 4;
     let by_letters = matching::day(text).is_none() || values.iter().all(has_year);
     let (text, by_fold) =

@@ -1,17 +1,17 @@
-//! Why a text is not a question, and where.
+//! The error type for invalid or unsupported SQL.
 
 use std::fmt;
 
 use sqlparser::tokenizer::Location;
 
-/// A refusal: the place in the text, what cannot be done there, and what to do instead.
+/// An SQL error with its location and remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// Line, 1-based; 0 if it is about the whole.
+    /// Line, 1-based; 0 if the error concerns the whole query.
     pub line: u64,
     /// Character of the line, 1-based.
     pub column: u64,
-    /// What is wrong, and what to do.
+    /// The problem and its remedy.
     pub problem: String,
 }
 
@@ -26,7 +26,7 @@ impl fmt::Display for Refusal {
 
 impl std::error::Error for Refusal {}
 
-/// Refuses what stands at a place.
+/// Returns an error at this location.
 pub(crate) fn refuse<T>(at: Location, problem: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal { line: at.line, column: at.column, problem: problem.into() })
 }

@@ -50,7 +50,7 @@ impl Report<'_> {
     }
 }
 
-/// What `--plan` says: what is released, the cost, and half the width of each figure's interval by the size of its group.
+/// Returns the `--plan` output: the released sums, the cost, and each figure's interval half-width by group size.
 pub fn forecast(forecast: &Forecast) -> Value {
     let widths = forecast.widths.iter().flat_map(|(figure, widths)| {
         let by_size = forecast.rows.iter().zip(widths);

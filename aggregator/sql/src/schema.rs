@@ -1,4 +1,4 @@
-//! What is publicly known of a table's columns.
+//! The public schema of a table.
 
 use tributary_job::query::{TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
@@ -7,11 +7,11 @@ use tributary_value::calendar::Moment;
 use crate::question::{Name, same};
 use crate::refusal::{Refusal, refuse};
 
-/// The columns that a question may use.
+/// The columns that a query may use.
 #[derive(Debug, Clone, Default)]
 pub struct Schema(Vec<(String, Kind)>);
 
-/// What a column holds.
+/// A column's type and public domain.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Kind {
     /// Numbers.
@@ -20,39 +20,39 @@ pub enum Kind {
         min: f64,
         /// Upper bound, above the lower one.
         max: f64,
-        /// Every number there may be, ascending; where it is listed, groups and quantiles go by it.
+        /// All possible values, ascending. If listed, groups and quantiles use them.
         values: Option<Vec<f64>>,
     },
     /// `true` and `false`.
     Truth,
-    /// Days or moments.
+    /// Dates or timestamps.
     Days(Days),
     /// Texts.
     Text {
-        /// Every text there may be, if that is listed.
+        /// All possible values, if listed.
         values: Option<Vec<String>>,
-        /// Bounds of the numbers among them, where cells that are none may count as missing.
+        /// Bounds of the numeric values, if non-numeric cells may count as missing.
         numbers: Option<(f64, f64)>,
-        /// The same of days.
+        /// The range of the date values, if other cells may count as missing.
         days: Option<Days>,
     },
 }
 
-/// What is known of a column of days or moments.
+/// The public domain of a date or timestamp column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Days {
-    /// The first.
+    /// The earliest value.
     pub first: Moment,
-    /// The last.
+    /// The latest value.
     pub last: Moment,
-    /// What a cell is told apart by: its day or its second, or what a question makes of it.
+    /// The resolution: day, second, or the unit to which a query truncates.
     pub unit: TimeUnit,
-    /// Every one there may be, ascending; where they are listed, groups go by them.
+    /// All possible values, ascending. If listed, groups use them.
     pub values: Option<Vec<Moment>>,
 }
 
 impl Days {
-    /// Every unit that a cell may lie in, as numbers; `None` if there are more than so many.
+    /// Returns all possible values as unit numbers, or `None` if there are more than `max_values`.
     pub(crate) fn numbers(&self, most: usize) -> Option<Vec<f64>> {
         let part = TimePart::Unit(self.unit);
         let (first, last) = part.bounds(self.first, self.last);
@@ -67,14 +67,14 @@ impl Days {
 }
 
 impl Kind {
-    /// Texts of which some are listed.
+    /// Returns a text type with an optional value list.
     pub fn texts(values: Option<Vec<String>>) -> Self {
         Self::Text { values, numbers: None, days: None }
     }
 }
 
 impl Schema {
-    /// Of columns by their names.
+    /// Creates a schema from column names and types.
     pub fn new(columns: impl IntoIterator<Item = (String, Kind)>) -> Self {
         Self(columns.into_iter().collect())
     }
@@ -84,7 +84,7 @@ impl Schema {
         &self.0
     }
 
-    /// The column that a name means: the one that is written so, or whose letters are the same.
+    /// Finds a column by its exact name, or else by a unique case-insensitive match.
     pub(crate) fn find(&self, name: &Name) -> Result<(&str, &Kind), Refusal> {
         let exact = self.0.iter().find(|(known, _)| *known == name.text);
         let mut alike = self.0.iter().filter(|(known, _)| same(known, &name.text));
@@ -99,7 +99,7 @@ impl Schema {
             }
             (None, None, _) => {
                 let meant = nearest(&name.text, self.0.iter().map(|(known, _)| known.as_str()));
-                let meant = meant.map(|meant| format!("; is {meant} meant?")).unwrap_or_default();
+                let meant = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
                 refuse(name.at, format!("there is no column {}{meant}", name.text))
             }
         }

@@ -1,4 +1,4 @@
-//! The clauses of a `SELECT`: which there may be, and what they say.
+//! Parses and validates the clauses of a `SELECT`.
 
 use sqlparser::ast::{
     Distinct, Expr, GroupByExpr, LimitClause, OrderByExpr, OrderByKind, OrderBySort, Query, Select,
@@ -18,24 +18,24 @@ use crate::value::{Scope, number, part, place, value};
 const NO_JOIN: &str = "JOIN: records of two tables cannot be matched across agencies. Each agency can join before it \
                        registers (a mapping, or a SELECT in PostgreSQL)";
 
-const ONLY_SELECT: &str = "only SELECT can be asked: nothing is ever written to an agency's table";
+const ONLY_SELECT: &str = "only SELECT is supported: nothing is ever written to an agency's table";
 
 impl Question {
-    /// Reads a question.
+    /// Parses a query.
     ///
     /// # Errors
-    /// What cannot be asked, where it stands, and what to do instead.
+    /// If the SQL is invalid or unsupported. The error has the location and a remedy.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         guarded(|| {
             let text = Text::of(text)?;
             let statements = text.statements()?;
             match statements.as_slice() {
                 [Statement::Query(query)] => of_query(query, &text),
-                [] => refuse(Location::empty(), "there is no question: write SELECT ... FROM ..."),
+                [] => refuse(Location::empty(), "there is no query: write SELECT ... FROM ..."),
                 [_] => refuse(Location::new(1, 1), ONLY_SELECT),
                 [_, second, ..] => refuse(
                     second.span().start,
-                    "one question at a time: leave out what follows the semicolon",
+                    "one query at a time: leave out what follows the semicolon",
                 ),
             }
         })
@@ -44,7 +44,7 @@ impl Question {
 
 fn of_query(query: &Query, text: &Text<'_>) -> Result<Question, Refusal> {
     if query.with.is_some() {
-        return refuse(text.place(Keyword::WITH), "WITH: ask the questions one after the other");
+        return refuse(text.place(Keyword::WITH), "WITH: run the queries one after the other");
     }
     let unusual = query.fetch.is_some()
         || !query.locks.is_empty()
@@ -58,7 +58,7 @@ fn of_query(query: &Query, text: &Text<'_>) -> Result<Question, Refusal> {
     let select = match query.body.as_ref() {
         SetExpr::Select(select) => select,
         SetExpr::SetOperation { op, right, .. } => {
-            let problem = format!("{op}: ask the questions one after the other");
+            let problem = format!("{op}: run the queries one after the other");
             return refuse(right.span().start, problem);
         }
         SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
@@ -94,7 +94,7 @@ fn of_query(query: &Query, text: &Text<'_>) -> Result<Question, Refusal> {
     Ok(question)
 }
 
-/// The table's name, and all names by which columns may call it.
+/// Returns the table's name and all names that may qualify its columns.
 fn table(select: &Select) -> Result<(String, Vec<String>), Refusal> {
     let [from] = select.from.as_slice() else {
         let second = select.from.get(1).map(|from| from.span().start);
@@ -102,7 +102,7 @@ fn table(select: &Select) -> Result<(String, Vec<String>), Refusal> {
             Some(at) => refuse(at, NO_JOIN),
             None => refuse(
                 Location::empty(),
-                "FROM is missing: name the table that the question is about",
+                "FROM is missing: name the table to query",
             ),
         };
     };
@@ -127,13 +127,13 @@ fn table(select: &Select) -> Result<(String, Vec<String>), Refusal> {
         }
         TableFactor::Table { .. } => refuse(at, "a table's name is needed, and nothing after it"),
         TableFactor::Derived { .. } => {
-            refuse(at, "a query within a query is not possible: ask two, one after the other")
+            refuse(at, "subqueries are not supported: run two separate queries")
         }
         _ => refuse(at, "a table's name is needed"),
     }
 }
 
-/// Clauses that other databases have.
+/// Rejects unsupported clauses of other SQL dialects.
 fn check_clauses(select: &Select, text: &Text<'_>) -> Result<(), Refusal> {
     match &select.distinct {
         None | Some(Distinct::All) => {}
@@ -158,7 +158,7 @@ fn check_clauses(select: &Select, text: &Text<'_>) -> Result<(), Refusal> {
         || !select.named_window.is_empty();
     match unusual {
         true => {
-            let problem = "a question is SELECT, FROM, WHERE, GROUP BY, HAVING, ORDER BY and LIMIT, in this order";
+            let problem = "a query is SELECT, FROM, WHERE, GROUP BY, HAVING, ORDER BY and LIMIT, in this order";
             refuse(Location::empty(), problem)
         }
         false => Ok(()),
@@ -169,7 +169,7 @@ fn outputs(select: &Select, scope: &Scope, written: &[String]) -> Result<Vec<Out
     if select.projection.len() > MAX_OUTPUTS {
         return refuse(
             Location::empty(),
-            format!("more than {MAX_OUTPUTS} columns: ask for less at once"),
+            format!("more than {MAX_OUTPUTS} columns: split the query"),
         );
     }
     let mut outputs: Vec<Output> = Vec::new();
@@ -194,7 +194,7 @@ fn outputs(select: &Select, scope: &Scope, written: &[String]) -> Result<Vec<Out
                 written.get(number).cloned().unwrap_or_else(|| format!("column {}", number + 1))
             }
         };
-        // Intervals are columns of their own, where the answer is a file.
+        // CSV and JSON output add columns for the interval bounds.
         let with_interval =
             |name: &str| [name.to_owned(), format!("{name}_low"), format!("{name}_high")];
         let taken = outputs
@@ -232,13 +232,13 @@ fn groups(select: &Select, outputs: &[Output], scope: &Scope) -> Result<Vec<Part
                 Some(part) => Ok(part),
                 None => refuse(
                     at,
-                    format!("GROUP BY {number}: no column of the answer that can make groups"),
+                    format!("GROUP BY {number}: no column of the answer at this position can be grouped by"),
                 ),
             };
         }
         let of_table = part(expr, scope);
-        // A name may be that of a column of the table, or one that the answer gives. As in DuckDB the first counts, as
-        // far as the text tells: a column that is used elsewhere is one.
+        // A name may be a table column or an output alias. As in DuckDB, the table column wins, as far as the text
+        // shows: a name that is used as a column elsewhere is one.
         let named = match expr {
             Expr::Identifier(name) => outputs.iter().find(|output| same(&output.name, &name.value)),
             _ => None,
@@ -249,7 +249,7 @@ fn groups(select: &Select, outputs: &[Output], scope: &Scope) -> Result<Vec<Part
                     && same(&named.column.text, &own.column.text) =>
             {
                 let problem = format!(
-                    "{} is a column and a name of the answer: group by its number",
+                    "{} is both a column and an alias: group by its number",
                     own.column.text
                 );
                 refuse(at, problem)
@@ -315,7 +315,7 @@ fn limit(query: &Query) -> Result<(Option<u64>, u64), Refusal> {
     }
 }
 
-/// Refuses what is deeper than a question may be.
+/// Rejects a query that exceeds the nesting limit.
 fn check_depth(question: &Question) -> Result<(), Refusal> {
     let of_order = question.order.iter().map(|order| &order.value);
     let mut values = question.outputs.iter().map(|output| &output.value).chain(of_order);
@@ -326,7 +326,7 @@ fn check_depth(question: &Question) -> Result<(), Refusal> {
         true => Ok(()),
         false => refuse(
             Location::empty(),
-            format!("more than {MAX_DEPTH} steps within each other: ask for less at once"),
+            format!("more than {MAX_DEPTH} levels of nesting: simplify the query"),
         ),
     }
 }

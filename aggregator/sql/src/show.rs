@@ -1,5 +1,4 @@
-//! An answer as a table for people, as CSV and as JSON; and what a question costs, before it is asked. Whoever draws
-//! tables in another way gets their cells.
+//! Formats answers as text tables, CSV and JSON, and formats forecasts. Other renderers can use the table cells.
 
 use std::iter::once;
 
@@ -10,16 +9,16 @@ use tributary_value::terminal::aligned;
 
 use crate::Forecast;
 
-/// Digits of a figure that has no interval.
+/// Significant digits of a value without an interval.
 const DIGITS: usize = 12;
 
-/// The field of a group that has what is to be known about all figures.
+/// The JSON field of each group that holds the answer's warnings.
 const WARNINGS: &str = "warnings";
 
-/// What everything together is called that is not shown by itself.
+/// The label of the row that combines all groups not shown individually.
 const OTHERS: &str = "(other)";
 
-/// A table for people, cell by cell.
+/// The formatted cells of a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cells {
     /// Its columns.
@@ -28,27 +27,27 @@ pub struct Cells {
     pub rows: Vec<Vec<String>>,
 }
 
-/// What stands above a column.
+/// A column heading.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heading {
-    /// The words.
+    /// The heading's text.
     pub words: String,
-    /// Whether texts are below it; else numbers are.
+    /// Whether the column contains text rather than numbers.
     pub is_text: bool,
-    /// The column of which it has the intervals, if it has some.
+    /// For an interval column, the name of the column that it belongs to.
     pub interval_of: Option<String>,
 }
 
-/// A table with its intervals.
+/// Formats an answer and its intervals as a text table.
 pub fn table(answer: &Answer) -> String {
     cells(answer).aligned()
 }
 
-/// The same cell by cell.
+/// Formats an answer and its intervals as table cells.
 pub fn cells(answer: &Answer) -> Cells {
     let intervals: Vec<bool> =
         (0..answer.columns.len()).map(|at| has_interval(answer, at)).collect();
-    // Texts stand on the left, numbers on the right.
+    // Text is left-aligned and numbers are right-aligned.
     let mut columns = Vec::new();
     for (at, name) in answer.columns.iter().enumerate() {
         let is_text = answer
@@ -78,14 +77,14 @@ pub fn cells(answer: &Answer) -> Cells {
     Cells { columns, rows: answer.rows.iter().map(row).collect() }
 }
 
-/// What a question costs and how exact its answer will be.
+/// Formats a query's predicted cost and accuracy.
 pub fn forecast(forecast: &Forecast) -> String {
     let mut text = forecast.words.iter().map(|line| format!("{line}\n")).collect::<String>();
     text += &format!("\nCost to each agency: {}.\n\n", forecast.cost);
     text + &widths(forecast).aligned()
 }
 
-/// How exact the answer to a question will be, cell by cell.
+/// Formats the predicted interval widths as table cells.
 pub fn widths(forecast: &Forecast) -> Cells {
     let heading = |words, is_text| Heading { words, is_text, interval_of: None };
     let rows = forecast.rows.map(|rows| format!("{} rows", thousands(rows)));
@@ -130,8 +129,8 @@ fn write_csv(rows: impl Iterator<Item = Vec<String>>) -> String {
     String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
 }
 
-/// An array with an object for each group, whose fields are the columns of [`csv()`] in their order. If there are warnings
-/// about the figures, each has them, too, as `warnings`: unless a column of the question is called so.
+/// Formats an answer as an array with one object per group, whose fields are the columns of [`csv()`] in order. Any
+/// warnings are added to each object as `warnings`, unless a column has that name.
 pub fn json(answer: &Answer, warnings: &[String]) -> String {
     let names = columns(answer);
     let warns = !warnings.is_empty() && names.iter().all(|name| name != WARNINGS);
@@ -146,7 +145,7 @@ pub fn json(answer: &Answer, warnings: &[String]) -> String {
     if rows.is_empty() { "[]\n".to_owned() } else { format!("[\n{}\n]\n", rows.join(",\n")) }
 }
 
-/// Names of the columns of a file.
+/// Returns the column names of CSV and JSON output.
 fn columns(answer: &Answer) -> Vec<String> {
     let mut names = Vec::new();
     for (at, name) in answer.columns.iter().enumerate() {
@@ -158,7 +157,7 @@ fn columns(answer: &Answer) -> Vec<String> {
     names
 }
 
-/// The cells of a group, as many as there are names.
+/// Returns a group's values, one for each CSV or JSON column.
 pub(crate) fn values(answer: &Answer, row: &[AnswerValue]) -> Vec<Value> {
     let mut values = Vec::new();
     for (at, shown) in row.iter().enumerate() {
@@ -189,8 +188,7 @@ pub(crate) fn has_interval(answer: &Answer, column: usize) -> bool {
     answer.rows.iter().any(within)
 }
 
-/// A number without digits that say nothing: those far below the width of its interval, or the last ones that floating
-/// point has.
+/// Rounds away insignificant digits: those far below the interval's width, or floating-point error.
 fn number_of(value: f64, within: Option<(f64, f64)>) -> Value {
     let text = match within {
         Some((low, high)) => format!("{value:.*}", decimals((high - low) / 2.0) + 2),
@@ -205,7 +203,7 @@ fn number_of(value: f64, within: Option<(f64, f64)>) -> Value {
     }
 }
 
-/// Decimals of which the last is about as large as the width.
+/// Returns the number of decimals at which the last digit is about as large as `width`.
 fn decimals(width: f64) -> usize {
     match width.is_finite() && width > 0.0 {
         true => (-width.log10().floor()).clamp(0.0, 12.0) as usize,
@@ -213,7 +211,7 @@ fn decimals(width: f64) -> usize {
     }
 }
 
-/// A figure and its interval, which may be empty.
+/// Formats a value and its interval, which may be empty.
 pub fn in_words(figure: &Figure) -> (String, String) {
     match *figure {
         Figure { value: None, within: Some((_, high)) } => {
@@ -243,7 +241,7 @@ fn is_text(label: &Label) -> bool {
     matches!(label, Label::Text(_) | Label::Truth(_))
 }
 
-/// What people call a group.
+/// Formats a group's label for display.
 pub fn label_in_words(label: &Label) -> String {
     match label {
         Label::Text(text) => text.clone(),
@@ -256,7 +254,7 @@ pub fn label_in_words(label: &Label) -> String {
 }
 
 impl Cells {
-    /// Columns of one width each, for a terminal.
+    /// Aligns the columns for a terminal.
     fn aligned(&self) -> String {
         let names = self.columns.iter().map(|column| column.words.clone()).collect();
         let lines: Vec<Vec<String>> = once(names).chain(self.rows.iter().cloned()).collect();
@@ -265,7 +263,7 @@ impl Cells {
     }
 }
 
-/// A cell of text. Spreadsheets compute what begins like a formula, unless an apostrophe stands before it.
+/// Prefixes an apostrophe to text that a spreadsheet would evaluate as a formula.
 fn no_formula(text: &str) -> String {
     let formula =
         text.starts_with(['=', '+', '-', '@', '\t', '\r']) && text.parse::<f64>().is_err();

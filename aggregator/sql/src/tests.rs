@@ -1,4 +1,4 @@
-//! What questions become, what is refused and how, and that no text does anything else.
+//! Tests of query compilation, error messages, and robustness against arbitrary input.
 
 use proptest::prelude::*;
 use tributary_job::Version;
@@ -37,14 +37,14 @@ fn ask(text: &str) -> Result<QuerySpec, Refusal> {
     Question::parse(text)?.ask(&schema(), &Options { person: Some(person), ..Options::default() })
 }
 
-/// The typed question, which is a valid one.
+/// Compiles a query that must be valid.
 fn asked(text: &str) -> QuerySpec {
     let spec = ask(text).unwrap_or_else(|error| panic!("{text}: {error}"));
     spec.validate().unwrap_or_else(|error| panic!("{text}: {error}"));
     spec
 }
 
-/// Squares of the norm of one row, and the number of sums in a group.
+/// Returns one row's squared norm and the number of sums per group.
 fn price(text: &str) -> (u64, usize) {
     let spec = QuerySpec { person: None, ..asked(text) };
     (spec.norm_squared(Version::NEWEST), spec.layout().unwrap().width)
@@ -73,7 +73,7 @@ fn a_question_pays_for_what_it_needs_and_no_more() {
         let text = format!("SELECT {columns} FROM flights");
         assert_eq!(price(&text), (norm, width), "{text}");
     }
-    // A median has its bands; few listed numbers are taken as they are.
+    // A median uses histogram bands, unless the column lists only a few values.
     assert_eq!(price("SELECT MEDIAN(dep_delay) FROM flights"), (1, 130));
     assert_eq!(
         price("SELECT MEDIAN(month), PERCENTILE_CONT(0.9) WITHIN GROUP (ORDER BY month) FROM f"),
@@ -155,7 +155,7 @@ fn conditions_become_what_they_say() {
         ("grade BETWEEN 2 AND 10", "grade is 10, 12, 2, 9 and grade is 1, 10, 2, 9"),
         ("grade >= 9", "grade is 10, 12, 9"),
         ("grade = 9 OR grade = 'k'", "grade is 9, K"),
-        // What is no number is not above one, and not below.
+        // A non-numeric value is neither greater nor less than a number.
         ("NOT (grade > 9)", "grade is 1, 2, 9"),
         ("grade NOT BETWEEN 2 AND 10", "grade is 1, 12"),
         ("NOT (grade > 9 AND origin = 'JFK')", "not (origin is JFK) or grade is 1, 2, 9"),
@@ -186,7 +186,7 @@ fn conditions_become_what_they_say() {
     ] {
         assert_eq!(filter(text), words, "{text}");
     }
-    // A value that nobody has listed is told apart from now on.
+    // An unlisted constant is added to the values that the query distinguishes.
     let spec = asked("SELECT COUNT(*) FROM flights WHERE tail IN ('N1', 'N2')");
     assert_eq!(spec.columns["tail"], Column::Text { values: vec!["N1".into(), "N2".into()] });
     assert!(matches!(&spec.filter, Some(Filter::In { values, .. }) if values.len() == 2));
@@ -210,7 +210,7 @@ fn groups_go_by_days_and_what_calendars_make_of_them() {
     ] {
         assert_eq!(key(group), (count, first.to_owned()), "{group}");
     }
-    // A table's own column keeps its name beside what is taken of it.
+    // A column keeps its name alongside the columns that are derived from it.
     let spec = asked(
         "SELECT year(day), COUNT(*), AVG(month(day)) FROM f WHERE day > '2013-05-05' GROUP BY year(day)",
     );
@@ -229,12 +229,12 @@ fn what_means_less_than_one_may_think_is_said() {
     assert!(said.len() == 1 && said[0].contains("compare landed::DATE"), "{said:?}");
     assert!(remarks("landed >= '2013-02-01' AND landed < '2013-03-01'", false).is_empty());
     let said = remarks("grade > 9", false);
-    assert!(said.len() == 1 && said[0].ends_with("are in no range of them: 'K'"), "{said:?}");
-    // Where nothing is paid for, what is unknown is counted.
+    assert!(said.len() == 1 && said[0].ends_with("match no range: 'K'"), "{said:?}");
+    // If the query costs no budget, an unknown constant is counted instead of refused.
     let said = remarks("date_trunc('month', day) = '2013-02-09'", true);
     assert!(said[0].contains("never '2013-02-09', which lies within '2013-02-01'"), "{said:?}");
     let said = remarks("origin = 'JKF' OR origin = 'JKF'", true);
-    assert!(said.len() == 1 && said[0].contains("is 'JFK' meant?"), "{said:?}");
+    assert!(said.len() == 1 && said[0].contains("did you mean 'JFK'?"), "{said:?}");
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn groups_are_values_numbers_or_bands() {
     let months = Key::Numbers { column: "month".into(), values: vec![1.0, 2.0, 3.0] };
     assert_eq!(spec.groups, [bands, Key::Values { column: "origin".into() }, months]);
     assert_eq!(spec.answer.columns[0].formula, Formula::Group(0));
-    // What is computed from a band's beginning needs no group of its own.
+    // An expression over a band's lower edge needs no grouping key of its own.
     let spec = asked(
         "SELECT FLOOR(distance / 500) * 500 + 250, COUNT(*) FROM f GROUP BY FLOOR(distance / 500)",
     );
@@ -264,10 +264,10 @@ fn persons_are_counted_where_they_are_protected() {
     let question = Question::parse("SELECT COUNT(DISTINCT pilot) FROM flights").unwrap();
     assert!(question.columns().is_empty(), "nothing needs to be known of them");
     let error = question.ask(&schema(), &Options::default()).unwrap_err().to_string();
-    assert!(error.contains("where the budget is theirs"), "{error}");
+    assert!(error.contains("where the privacy unit is a person"), "{error}");
 }
 
-/// Each with its place, and with what to do instead.
+/// Each error has a location and a remedy.
 #[test]
 fn what_cannot_be_asked_is_refused_with_a_way_out() {
     for (text, expected) in [
@@ -284,7 +284,7 @@ fn what_cannot_be_asked_is_refused_with_a_way_out() {
         ("SELECT * FROM f", "SELECT *: single rows are never shown"),
         (
             "SELECT COUNT(*) FROM f WHERE origin = 'JKF'",
-            "column 30: origin is never 'JKF': is 'JFK' meant?",
+            "column 30: origin is never 'JKF': did you mean 'JFK'?",
         ),
         (
             "SELECT COUNT(*) FROM f WHERE origin IN ('JFK', 'kidney')",
@@ -300,7 +300,7 @@ fn what_cannot_be_asked_is_refused_with_a_way_out() {
         ("SELECT COUNT(*) FROM f WHERE day = 2013", "EXTRACT(YEAR FROM day)"),
         ("SELECT COUNT(*) FROM f WHERE day = '02/03/2013'", "write '2013-01-31'"),
         ("SELECT COUNT(*) FROM f WHERE day < '2013-02-09 12:00'", "has no times"),
-        ("SELECT COUNT(*) FROM f WHERE landed < '2013-02-09 12:00+01'", "the clock at each agency"),
+        ("SELECT COUNT(*) FROM f WHERE landed < '2013-02-09 12:00+01'", "each agency's local time zone"),
         (
             "SELECT COUNT(*) FROM f WHERE origin > '2013-02-09'",
             "no value of origin is written like",
@@ -309,21 +309,21 @@ fn what_cannot_be_asked_is_refused_with_a_way_out() {
             "SELECT COUNT(*) FROM f WHERE date_trunc('week', day) = '2013-02-09'",
             "within '2013-02-04'",
         ),
-        ("SELECT COUNT(*) FROM f WHERE HOUR(day) = 3", "day has days alone"),
+        ("SELECT COUNT(*) FROM f WHERE HOUR(day) = 3", "day has dates only"),
         (
             "SELECT COUNT(*) FROM f WHERE HOUR(landed) = 24",
             "the hour of the day of landed lies between 0 and 23",
         ),
-        ("SELECT COUNT(*) FROM f WHERE origin > 5", "write '5' to go by letters"),
-        ("SELECT AVG(day) FROM f", "take EXTRACT(YEAR FROM day)"),
-        ("SELECT COUNT(*) FROM f WHERE year(origin) = 5", "origin is not known to hold days"),
+        ("SELECT COUNT(*) FROM f WHERE origin > 5", "write '5' to compare alphabetically"),
+        ("SELECT AVG(day) FROM f", "use EXTRACT(YEAR FROM day)"),
+        ("SELECT COUNT(*) FROM f WHERE year(origin) = 5", "origin is not known to hold dates"),
         ("SELECT landed, COUNT(*) FROM f GROUP BY 1", "DATE_TRUNC('month', landed)"),
         ("SELECT EXTRACT(CENTURY FROM day), COUNT(*) FROM f GROUP BY 1", "EXTRACT takes YEAR"),
         ("SELECT COUNT(*) FROM f WHERE distance = 9007199254740993", "cannot be told apart"),
         ("SELECT interval, COUNT(*) FROM f GROUP BY 1", "\"interval\" in quotation marks"),
         ("SELECT origin FROM f", "line 1, column 8: origin: single rows are never shown"),
         ("SELECT origin, COUNT(*) FROM f", "or GROUP BY origin"),
-        ("SELECT 1 FROM f", "nothing is counted"),
+        ("SELECT 1 FROM f", "the query has no aggregate"),
         ("SELECT COUNT(*)", "FROM is missing"),
         (
             "SELECT DISTINCT origin FROM f GROUP BY 1",
@@ -331,23 +331,23 @@ fn what_cannot_be_asked_is_refused_with_a_way_out() {
         ),
         ("SELECT COUNT(DISTINCT tail) FROM f", "counts persons"),
         ("SELECT SUM(DISTINCT dep_delay) FROM f", "SUM(DISTINCT ...)"),
-        ("SELECT COUNT(*) FROM (SELECT * FROM f)", "ask two, one after the other"),
-        ("SELECT COUNT(*) FROM f WHERE distance > (SELECT 1)", "ask two, one after the other"),
-        ("SELECT COUNT(*) FROM f UNION SELECT 1 FROM f", "UNION: ask the questions"),
+        ("SELECT COUNT(*) FROM (SELECT * FROM f)", "run two separate queries"),
+        ("SELECT COUNT(*) FROM f WHERE distance > (SELECT 1)", "run two separate queries"),
+        ("SELECT COUNT(*) FROM f UNION SELECT 1 FROM f", "UNION: run the queries"),
         ("WITH a AS (SELECT 1) SELECT COUNT(*) FROM a", "line 1, column 1: WITH"),
         ("SELECT SUM(dep_delay) OVER () FROM f", "Use GROUP BY"),
-        ("SELECT COUNT(*) FROM f WHERE tail LIKE 'N%'", "patterns of text: name the values"),
+        ("SELECT COUNT(*) FROM f WHERE tail LIKE 'N%'", "text patterns are not supported: name the values"),
         ("SELECT SUM(CASE WHEN cancelled THEN 1 END) FROM f", "FILTER (WHERE x > 5)"),
         ("SELECT AVG(dep_delay * 2) FROM f", "AVG takes a column alone"),
         ("SELECT SUM(distance * distance) FROM f", "two different columns"),
         ("SELECT WEIGHTED_AVG(distance, dep_delay) FROM f", "negative weights"),
-        ("SELECT AVG(origin) FROM f", "origin holds texts"),
+        ("SELECT AVG(origin) FROM f", "origin holds text"),
         ("SELECT AVG(cancelled) FROM f", "COUNT(*) FILTER (WHERE Cancelled)"),
         (
             "SELECT COUNT(*) FROM f WHERE dep_dela > 5",
-            "there is no column dep_dela; is dep_delay meant?",
+            "there is no column dep_dela; did you mean dep_delay?",
         ),
-        ("SELECT COUNT(*) FROM f WHERE origin = JFK", "is 'JFK' meant, in single quotation marks?"),
+        ("SELECT COUNT(*) FROM f WHERE origin = JFK", "did you mean 'JFK', in single quotation marks?"),
         ("SELECT COUNT(*) FROM f WHERE origin = NULL", "use IS NULL"),
         ("SELECT COUNT(*) FROM f WHERE dep_delay = 'late'", "dep_delay holds numbers"),
         ("SELECT COUNT(*) FROM f WHERE dep_delay", "compare it, as in dep_delay > 5"),
@@ -365,13 +365,13 @@ fn what_cannot_be_asked_is_refused_with_a_way_out() {
         ("SELECT CORR(distance, distance) FROM f", "two different columns"),
         ("SELECT ROUND(AVG(distance), 1) FROM f", "ROUND: leave it out"),
         ("SELECT COUNT(*)::INT FROM f", "conversions"),
-        ("SELECT COUNT(*) % 2 FROM f", "+, -, * and / are"),
+        ("SELECT COUNT(*) % 2 FROM f", "use +, -, * or /"),
         ("SELECT FROBNICATE(distance) FROM f", "there is no function FROBNICATE"),
-        ("DROP TABLE f", "only SELECT can be asked"),
-        ("DELETE FROM f", "only SELECT can be asked"),
-        ("SELECT COUNT(*) FROM f; SELECT COUNT(*) FROM f", "one question at a time"),
+        ("DROP TABLE f", "only SELECT is supported"),
+        ("DELETE FROM f", "only SELECT is supported"),
+        ("SELECT COUNT(*) FROM f; SELECT COUNT(*) FROM f", "one query at a time"),
         ("SELECT COUNT(* FROM f", "line 1, column"),
-        ("", "there is no question"),
+        ("", "there is no query"),
     ] {
         let error = ask(text).map(|_| ()).unwrap_err().to_string();
         assert!(error.contains(expected), "{text}\n  {error}");
@@ -398,7 +398,7 @@ fn long_texts_end_in_an_answer() {
     asked(&format!("SELECT COUNT(*) FROM f WHERE tail IN ({})", values.join(",")));
 }
 
-/// Words that texts are made of: those of questions, and others.
+/// Tokens for random inputs, both valid and invalid in queries.
 const WORDS: [&str; 64] = [
     "SELECT",
     "FROM",
@@ -477,7 +477,7 @@ proptest! {
         let words: Vec<&str> = words.into_iter().map(|word| WORDS[word]).collect();
         let text = format!("{head}{}", words.join(" "));
         if let Ok(spec) = ask(&text) {
-            // Whatever is understood can be counted and answered, or is refused as too large.
+            // Every compiled query can be evaluated, or is rejected as too large.
             let _ = spec.validate();
             prop_assert!(spec.layout().is_some(), "{text}");
             spec.in_words();

@@ -1,4 +1,4 @@
-//! The text: its size, its words, and how its parts are written.
+//! Tokenises SQL, enforces size limits, and recovers the source text of expressions.
 
 use sqlparser::ast::Statement;
 use sqlparser::dialect::DuckDbDialect;
@@ -8,16 +8,16 @@ use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 
 use crate::refusal::{Refusal, refuse};
 
-/// Longest text, bytes.
+/// Maximum query length in bytes.
 const LONGEST: usize = 64 * 1024;
 
-/// Most words and signs besides the values of lists. Each may be a level of the parsed tree.
+/// Maximum tokens, excluding list values. Each may add a level to the syntax tree.
 const MOST_WORDS: usize = 2000;
 
-/// Memory for walking down that tree, far more than any of so few levels takes.
+/// Stack size of the parser thread in bytes, far more than the deepest allowed tree needs.
 const STACK: usize = 64 << 20;
 
-/// Words of SQL that columns are called by, and that the parser takes for something else.
+/// SQL keywords that also occur as column names, and that the parser then misreads.
 const COLUMNS: [Keyword; 13] = [
     Keyword::ALL,
     Keyword::INTERVAL,
@@ -34,13 +34,13 @@ const COLUMNS: [Keyword; 13] = [
     Keyword::SUBSTRING,
 ];
 
-/// A text in words and signs, white space and comments left out.
+/// SQL text and its tokens, without whitespace and comments.
 pub(crate) struct Text<'a> {
     source: &'a str,
     tokens: Vec<TokenWithSpan>,
 }
 
-/// Does something with a parsed text where neither a deep tree nor a mistake of the parser can stop the program.
+/// Runs `work` on a thread with a large stack, so that neither a deep tree nor a parser panic can stop the process.
 pub(crate) fn guarded<T: Send>(
     work: impl FnOnce() -> Result<T, Refusal> + Send,
 ) -> Result<T, Refusal> {
@@ -59,12 +59,12 @@ pub(crate) fn guarded<T: Send>(
 }
 
 impl<'a> Text<'a> {
-    /// Reads words and signs.
+    /// Tokenises `source` and checks the size limits.
     pub(crate) fn of(source: &'a str) -> Result<Self, Refusal> {
         if source.len() > LONGEST {
             return refuse(
                 Location::empty(),
-                format!("longer than {LONGEST} bytes: ask for less at once"),
+                format!("longer than {LONGEST} bytes: shorten the query"),
             );
         }
         let tokens = Tokenizer::new(&DuckDbDialect, source).tokenize_with_location();
@@ -74,13 +74,13 @@ impl<'a> Text<'a> {
             matches!(token.token, Token::Comma | Token::Number(..) | Token::SingleQuotedString(_))
         };
         if tokens.len() - tokens.iter().filter(in_lists).count() > MOST_WORDS {
-            let problem = format!("more than {MOST_WORDS} words: ask for less at once");
+            let problem = format!("more than {MOST_WORDS} words: shorten the query");
             return refuse(Location::empty(), problem);
         }
         Ok(Self { source, tokens })
     }
 
-    /// The statements in it.
+    /// Parses the statements.
     pub(crate) fn statements(&self) -> Result<Vec<Statement>, Refusal> {
         let parser = Parser::new(&DuckDbDialect).try_with_sql(self.source);
         parser.and_then(|mut parser| parser.parse_statements()).or_else(|error| match error {
@@ -90,12 +90,12 @@ impl<'a> Text<'a> {
                 refuse(at.unwrap_or_else(|| self.end()), problem)
             }
             ParserError::RecursionLimitExceeded => {
-                refuse(Location::empty(), "too many levels of brackets: ask for less at once")
+                refuse(Location::empty(), "too many levels of brackets: simplify the query")
             }
         })
     }
 
-    /// What to write for a column that is called like a word of SQL, if that is all that is wrong.
+    /// Suggests quoting a column that is named like a keyword, if that alone fixes the syntax error.
     fn keyword(&self) -> Option<String> {
         let quoted = |quoted: &str| {
             let tokens = self.tokens.iter().cloned().map(|mut token| {
@@ -116,11 +116,11 @@ impl<'a> Text<'a> {
         });
         let word = words.take(COLUMNS.len()).find(is_column)?;
         Some(format!(
-            "{word} is a word of SQL: a column of this name stands as \"{word}\" in quotation marks"
+            "{word} is an SQL keyword: write a column of this name as \"{word}\" in quotation marks"
         ))
     }
 
-    /// Where a word stands first.
+    /// Returns the location of a keyword's first occurrence.
     pub(crate) fn place(&self, keyword: Keyword) -> Location {
         let is = |token: &&TokenWithSpan| is(&token.token, keyword);
         self.tokens.iter().find(is).map_or_else(Location::empty, |token| token.span.start)
@@ -177,7 +177,7 @@ fn is(token: &Token, keyword: Keyword) -> bool {
     matches!(token, Token::Word(word) if word.keyword == keyword)
 }
 
-/// Takes the place off the end of a parser's message.
+/// Splits the location from the end of a parser message.
 fn placed(text: &str) -> (String, Option<Location>) {
     const LINE: &str = " at Line: ";
     const COLUMN: &str = ", Column: ";

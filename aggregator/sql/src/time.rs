@@ -1,15 +1,15 @@
-//! Parts of days and moments as SQL asks for them: `EXTRACT`, `DATE_TRUNC`, `YEAR(x)`, `x::DATE`.
+//! Parses date and time parts: `EXTRACT`, `DATE_TRUNC`, `YEAR(x)`, `x::DATE`.
 
 use sqlparser::ast::{
     DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Value as Literal,
 };
 use tributary_job::query::{TimeField, TimePart, TimeUnit};
 
-/// What can be asked for, for a message.
-pub(crate) const KNOWN: &str = "of a column of days EXTRACT takes YEAR, QUARTER, MONTH, WEEK, DAY, DOY, DOW, ISODOW, HOUR, \
-                                MINUTE and SECOND, and DATE_TRUNC 'year' to 'second'";
+/// The message that lists the supported parts.
+pub(crate) const KNOWN: &str = "for a date column, EXTRACT takes YEAR, QUARTER, MONTH, WEEK, DAY, DOY, DOW, ISODOW, HOUR, MINUTE and SECOND, and \
+ DATE_TRUNC 'year' to 'second'";
 
-/// The column that an expression takes something of, and what; `None` if it is no such expression.
+/// Returns the operand and the extracted part, or `None` if this is not a date part expression.
 pub(crate) fn part(expr: &Expr) -> Option<(&Expr, TimePart)> {
     match expr {
         Expr::Extract { field, expr, .. } => {

@@ -1,4 +1,4 @@
-//! Numbers of an answer: aggregates, and arithmetic between them.
+//! Parses result expressions: aggregates and arithmetic on them.
 
 use sqlparser::ast::{
     BinaryOperator, CeilFloorKind, DateTimeField, DuplicateTreatment, Expr, Function, FunctionArg,
@@ -12,15 +12,15 @@ use crate::question::{Aggregate, Name, Part, Value, same};
 use crate::refusal::{Refusal, refuse};
 use crate::time;
 
-/// What names mean.
+/// The names that an expression can refer to.
 pub(crate) struct Scope {
-    /// Names of the table.
+    /// The table's name and alias.
     pub(crate) tables: Vec<String>,
-    /// Names that the answer's columns were given, with their places; empty where these cannot be used yet.
+    /// Names and indices of the output columns; empty in clauses that cannot refer to them.
     pub(crate) outputs: Vec<(String, usize)>,
 }
 
-/// Where an expression begins. Goes down one side only, however deep the tree is.
+/// Returns an expression's start location, without recursion so that deep trees are safe.
 pub(crate) fn place(expr: &Expr) -> Location {
     let mut expr = expr;
     loop {
@@ -47,13 +47,13 @@ pub(crate) fn place(expr: &Expr) -> Location {
     }
 }
 
-/// The column that an expression is, or takes a part of, if it is one.
+/// Parses a column reference, optionally with a date or time part.
 pub(crate) fn column(expr: &Expr, scope: &Scope) -> Option<Name> {
     if let Some((of, part)) = time::part(expr) {
         let name = column(of, scope)?;
         return match (name.part, part) {
             (None, part) => Some(Name { part: Some(part), ..name }),
-            // The beginning of a day or of a month is a day already.
+            // A value truncated to a day or month is already a date.
             (Some(of @ TimePart::Unit(_)), TimePart::Unit(TimeUnit::Day)) if of.is_of_days() => {
                 Some(name)
             }
@@ -76,7 +76,7 @@ pub(crate) fn column(expr: &Expr, scope: &Scope) -> Option<Name> {
     }
 }
 
-/// A constant number as it is written, if it is one.
+/// Parses a numeric literal and returns it with its source text.
 pub(crate) fn written_number(expr: &Expr) -> Option<(f64, String)> {
     let value = number(expr)?;
     let text = match expr {
@@ -86,7 +86,7 @@ pub(crate) fn written_number(expr: &Expr) -> Option<(f64, String)> {
     Some((value, text))
 }
 
-/// A constant number, if it is one.
+/// Parses a numeric literal.
 pub(crate) fn number(expr: &Expr) -> Option<f64> {
     match expr {
         Expr::Nested(inner) | Expr::UnaryOp { op: UnaryOperator::Plus, expr: inner } => {
@@ -103,7 +103,7 @@ pub(crate) fn number(expr: &Expr) -> Option<f64> {
     }
 }
 
-/// What rows can be told apart by, if it is that: a column, or bands of one.
+/// Parses a grouping expression: a column, or a column binned with `FLOOR`.
 pub(crate) fn part(expr: &Expr, scope: &Scope) -> Option<Part> {
     match expr {
         Expr::Nested(inner) => part(inner, scope),
@@ -136,7 +136,7 @@ fn unnested(expr: &Expr) -> &Expr {
     }
 }
 
-/// A number of the answer.
+/// Parses a result expression.
 pub(crate) fn value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> {
     if let Some(number) = number(expr) {
         return Ok(Value::Number(number));
@@ -165,7 +165,7 @@ pub(crate) fn value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> {
                 BinaryOperator::Multiply => Operator::Times,
                 BinaryOperator::Divide => Operator::Over,
                 other => {
-                    let problem = format!("{other} is not supported here: +, -, * and / are");
+                    let problem = format!("{other} is not supported here: use +, -, * or /");
                     return refuse(place(expr), problem);
                 }
             };
@@ -177,20 +177,20 @@ pub(crate) fn value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> {
     }
 }
 
-/// Why an expression cannot be a part of a question, and what to do instead.
+/// Explains why an expression is unsupported, and suggests an alternative.
 pub(crate) fn unsupported(expr: &Expr) -> String {
     let text = match expr {
         Expr::Subquery(_) | Expr::Exists { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. } => {
-            "a query within a query is not possible: ask two, one after the other"
+            "subqueries are not supported: run two separate queries"
         }
         Expr::Case { .. } => {
             "CASE: count or sum with a condition, as in COUNT(*) FILTER (WHERE x > 5)"
         }
         Expr::Cast { .. } | Expr::Convert { .. } => {
-            "conversions: columns are numbers, days, texts or truth values already, and 1 / 2 is 0.5"
+            "conversions: columns are numbers, dates, text or booleans already, and 1 / 2 is 0.5"
         }
         Expr::Like { .. } | Expr::ILike { .. } | Expr::SimilarTo { .. } | Expr::RLike { .. } => {
-            "patterns of text: name the values, as in x IN ('a', 'b')"
+            "text patterns are not supported: name the values, as in x IN ('a', 'b')"
         }
         Expr::Extract { .. } => time::KNOWN,
         Expr::Ceil { .. } | Expr::Floor { .. } => {
@@ -205,7 +205,7 @@ pub(crate) fn unsupported(expr: &Expr) -> String {
         Expr::Wildcard(_) | Expr::QualifiedWildcard(..) => {
             "*: single rows are never shown. Use COUNT(*), or AVG of a column"
         }
-        _ => "this is not supported: see the guide for what can be asked",
+        _ => "this expression is not supported: see the guide for the supported SQL",
     };
     text.to_owned()
 }
@@ -233,7 +233,7 @@ fn aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
     let at = function.name.span().start;
     let name = function.name.to_string().to_uppercase();
     if function.over.is_some() {
-        let problem = format!("{name} OVER: windows look at single rows. Use GROUP BY");
+        let problem = format!("{name} OVER: window functions show single rows. Use GROUP BY");
         return refuse(at, problem);
     }
     let arguments = arguments(function)?;
@@ -317,7 +317,7 @@ fn factors(expr: &Expr, scope: &Scope) -> Option<(Name, Name)> {
     column(left, scope).zip(column(right, scope))
 }
 
-/// Why something that is not a column cannot be in an aggregate.
+/// Returns the error for an aggregate argument that is not a column.
 fn within(name: &str, expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Function(_) => format!(
@@ -330,15 +330,15 @@ fn within(name: &str, expr: &Expr) -> Refusal {
     Refusal { line, column, problem }
 }
 
-/// The share of a quantile.
+/// Parses a quantile level between 0 and 1.
 fn share(at: Location, name: &str, expr: Option<&Expr>) -> Result<f64, Refusal> {
     match expr.and_then(number).filter(|share| (0.0..=1.0).contains(share)) {
         Some(share) => Ok(share),
-        None => refuse(at, format!("{name} needs a share between 0 and 1, as in {name}(0.9 ...)")),
+        None => refuse(at, format!("{name} needs a fraction between 0 and 1, as in {name}(0.9 ...)")),
     }
 }
 
-/// `WITHIN GROUP (ORDER BY column)`, and whether it descends.
+/// Parses `WITHIN GROUP (ORDER BY column)`, and returns the column and whether the order is descending.
 fn ordered(function: &Function, scope: &Scope) -> Result<(Name, bool), Refusal> {
     let [order] = &function.within_group[..] else {
         let at = function.name.span().start;
@@ -348,7 +348,7 @@ fn ordered(function: &Function, scope: &Scope) -> Result<(Name, bool), Refusal> 
     Ok((name, order.options.sort == Some(OrderBySort::Desc)))
 }
 
-/// What to use in place of a function.
+/// Suggests an alternative to an unsupported function.
 fn unknown(name: &str, argument: Option<&Expr>, scope: &Scope) -> String {
     let of = argument.and_then(|expr| column(expr, scope)).map_or("x".to_owned(), |name| name.text);
     let quantile = |share| format!("PERCENTILE_CONT({share}) WITHIN GROUP (ORDER BY {of})");

@@ -24,7 +24,7 @@ pub struct Options {
     /// The column with the person identifier. Persons then are the unit of privacy and of standard errors.
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// The most rows of one person that count; they are drawn at random [default: 1, or all with --epsilon none].
+    /// Maximum number of rows per person, sampled at random [default: 1, or all with --epsilon none].
     #[arg(long, value_name = "N", requires = "person",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_RECORDS_PER_PERSON)))]
     pub records_per_person: Option<u32>,
@@ -46,7 +46,7 @@ pub struct Epsilon(pub Option<f64>);
 /// How a result is printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum OutputFormat {
-    /// Tables for people.
+    /// Human-readable tables.
     Table,
     /// The same tables in Markdown.
     Markdown,

@@ -1,4 +1,4 @@
-//! What an analysis has published, and the report that is made of it.
+//! The published sums of an analysis, and the report that is computed from them.
 
 use tributary_analyses::{Analysis, Context, PublishedSum};
 use tributary_render::Section;
@@ -6,7 +6,7 @@ use tributary_render::Section;
 /// An analysis with the published sums of all its rounds. The result is a function of these alone.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Outcome {
-    /// What was asked.
+    /// The requested analysis.
     pub analysis: Analysis,
     /// Its public context.
     pub context: Context,
@@ -14,10 +14,10 @@ pub struct Outcome {
     pub sums: Vec<PublishedSum>,
 }
 
-/// What is known about an analysis before it runs.
+/// The public inputs for predicting an analysis's precision before it runs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Forecast {
-    /// What would be asked.
+    /// The planned analysis.
     pub analysis: Analysis,
     /// Its public context.
     pub context: Context,

@@ -1,4 +1,4 @@
-//! Compiles a request and its `--where` condition into the typed question that agencies receive.
+//! Compiles a request and its `--where` condition into the typed query that agencies receive.
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use tributary_job::query::{Column, MAX_VALUES, QuerySpec, Selection, TimePart, TimeUnit};
@@ -10,7 +10,7 @@ use crate::{ColumnInfo, ColumnKind, Options, Request, Schema};
 /// The most distinct numbers that [`ColumnKind::Number`] lists.
 const MAX_LISTED_NUMBERS: usize = 100;
 
-/// The noise multiplier of a question until it is calibrated for its epsilon, which needs the job's plan.
+/// The noise multiplier of a query until it is calibrated for its epsilon, which needs the job's plan.
 const UNCALIBRATED_NOISE: f64 = 20.0;
 
 /// A request with the shared options, checked as far as that is possible without the dataset.
@@ -108,7 +108,7 @@ impl<'a> AnalysisQuestion<'a> {
         Ok((schema, notes.into_iter().collect()))
     }
 
-    /// Returns the typed question, whose noise is not calibrated yet, and remarks about its condition.
+    /// Returns the typed query, whose noise is not calibrated yet, and remarks about its condition.
     ///
     /// # Errors
     /// If the request or the condition does not fit the columns.
@@ -163,7 +163,7 @@ pub fn unknown_column<'a>(
     }
 }
 
-/// Refuses a column that the condition reads differently from the analysis, since a question reads each column in one way.
+/// Refuses a column that the condition reads differently from the analysis, since a query reads each column in one way.
 fn check_same_reading(name: &str, condition: &Column, analysis: &Column) -> anyhow::Result<()> {
     match (condition, analysis) {
         (Column::Number { .. }, Column::Number { .. }) => Ok(()),
@@ -193,7 +193,7 @@ fn column_kind(kind: &Kind, max_listed: usize) -> Option<ColumnKind> {
             let (min, max) = TimePart::Unit(TimeUnit::Day).bounds(days.first, days.last);
             Some(ColumnKind::Date { min: min as f64, max: max.max(min + 1) as f64 })
         }
-        // Cells that are no numbers then count as missing, and a note says so.
+        // Non-numeric cells then count as missing, which a note reports.
         Kind::Text { numbers: Some((min, max)), values, .. }
             if min < max && values.as_ref().is_none_or(|values| values.len() > max_listed) =>
         {

@@ -1,6 +1,6 @@
-//! Where agencies' budget books stood when their nodes last said so.
+//! The last reported head of each agency's budget ledger.
 //!
-//! Must not know: what a mark means. Only its agency can tell.
+//! Marks are opaque here: only the agency can interpret them.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,19 @@ use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{Query, array, each, query, query_as};
 
-/// Where an agency's budget book stood.
+/// The head of an agency's budget ledger.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredBook {
     /// The agency.
     pub agency: String,
-    /// Entries of its book.
+    /// Number of ledger entries.
     pub entries: u64,
-    /// What names the last of them to the agency.
+    /// An opaque value by which the agency recognises the last entry.
     pub mark: [u8; 32],
 }
 
 impl Store {
-    /// Keeps these in the place of what is known of their agencies.
+    /// Stores ledger heads, replacing the agencies' previous ones.
     pub async fn put_books(&self, books: &[StoredBook]) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         for StoredBook { agency, entries, mark } in books {
@@ -36,12 +36,12 @@ impl Store {
         tx.commit().await
     }
 
-    /// All of them, by agency.
+    /// Returns all ledger heads, ordered by agency.
     pub async fn books(&self) -> Result<Vec<StoredBook>, StoreError> {
         self.books_by(query("SELECT agency, entries, mark FROM book ORDER BY agency")).await
     }
 
-    /// That of one agency.
+    /// Returns one agency's ledger head.
     pub async fn book(&self, agency: &str) -> Result<Option<StoredBook>, StoreError> {
         let select = query("SELECT agency, entries, mark FROM book WHERE agency = $1");
         Ok(self.books_by(select.bind(agency)).await?.pop())
@@ -49,19 +49,19 @@ impl Store {
 
     async fn books_by(&self, select: Query) -> Result<Vec<StoredBook>, StoreError> {
         each(&select.fetch_all(&self.pool).await?, |(agency, entries, mark)| {
-            Ok(StoredBook { agency, entries, mark: array(mark, "where a budget book stood")? })
+            Ok(StoredBook { agency, entries, mark: array(mark, "a budget ledger head")? })
         })
     }
 
-    /// Notes since when, in Unix seconds, an agency's node stays away because its own book falls short of the one that is
-    /// known; `None`: it does not. Its next word about its book ends that, too.
+    /// Records since when (Unix seconds) a node has refused to connect because its ledger is outdated. `None`, or the
+    /// next reported head, clears this.
     pub async fn put_away(&self, agency: &str, since: Option<i64>) -> Result<(), StoreError> {
         let update = query("UPDATE book SET away_since = $1 WHERE agency = $2");
         update.bind(since).bind(agency).execute(&self.pool).await?;
         Ok(())
     }
 
-    /// Agencies whose nodes stay away, and since when.
+    /// Returns the agencies whose nodes refuse to connect because of an outdated ledger, and since when.
     pub async fn away(&self) -> Result<BTreeMap<String, i64>, StoreError> {
         let select = "SELECT agency, away_since FROM book WHERE away_since IS NOT NULL";
         let rows: Vec<(String, i64)> = query_as(select).fetch_all(&self.pool).await?;
@@ -82,7 +82,7 @@ mod tests {
                 mark: [entries as u8; 32],
             };
             store.put_books(&[book("nasa", 5), book("nih", 9)]).await.unwrap();
-            // Also a shorter one: its agency has decided so.
+            // A shorter ledger is stored too, because the agency has accepted it.
             store.put_books(&[book("nih", 7)]).await.unwrap();
             assert_eq!(store.books().await.unwrap(), [book("nasa", 5), book("nih", 7)]);
             for agency in ["nasa", "nih"] {

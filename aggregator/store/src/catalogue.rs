@@ -1,6 +1,6 @@
-//! What agencies have on offer, and what they publish about it.
+//! The catalogue: the datasets that agencies offer, and their dataset cards.
 //!
-//! Must not know: what a card says, and whether its signature holds.
+//! This module neither parses cards nor verifies their signatures.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{array, each, query, query_as, query_scalar};
 
-/// A dataset as its agency's node names it.
+/// A dataset as its node advertises it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offer {
     /// The dataset.
@@ -39,13 +39,13 @@ pub struct Offered {
     pub dataset: String,
     /// The declared number of records.
     pub records: u64,
-    /// What is published about it.
+    /// The dataset card, if published.
     pub card: Option<SignedCard>,
 }
 
 impl Store {
-    /// Replaces what an agency has on offer. A card goes with its dataset, and where the node names another one or
-    /// none. Returns the datasets whose card is named and not here.
+    /// Replaces an agency's offered datasets. A card is deleted with its dataset, or when the advertised hash changes.
+    /// Returns the datasets whose advertised card is missing.
     pub async fn put_offers(
         &self,
         agency: &str,
@@ -63,7 +63,7 @@ impl Store {
             }
         }
         for Offer { dataset, records, card } in offers {
-            // Of an UPDATE the right-hand sides see the row as it was.
+            // The right-hand sides of an UPDATE see the old row.
             query(
                 "INSERT INTO offer (agency, dataset, records, hash) VALUES ($1, $2, $3, $4)
                  ON CONFLICT (agency, dataset) DO UPDATE SET records = excluded.records,
@@ -121,7 +121,7 @@ impl Store {
         Ok(select.fetch_all(&self.pool).await?.into_iter().collect())
     }
 
-    /// Keeps a card, if the agency's node has named it by this hash and it is not here yet; says whether it was kept.
+    /// Stores a card if the node advertised this hash and the card is missing. Returns whether it was stored.
     pub async fn put_card(
         &self,
         agency: &str,
@@ -142,7 +142,7 @@ impl Store {
         Ok(done.rows_affected() > 0)
     }
 
-    /// The card of one dataset, if it is here.
+    /// Returns a dataset's card, if stored.
     pub async fn card(
         &self,
         agency: &str,
@@ -153,7 +153,7 @@ impl Store {
         row.map_or(Ok(None), |row| signed(row.try_get(0)?, row.try_get(1)?))
     }
 
-    /// What agencies have on offer that are not revoked, by dataset and agency.
+    /// Returns the datasets of all unrevoked agencies, ordered by dataset and agency.
     pub async fn offered(&self) -> Result<Vec<Offered>, StoreError> {
         let rows = query(
             "SELECT agency.name, agency.signing_key, offer.dataset, offer.records, offer.card,

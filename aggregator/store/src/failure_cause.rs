@@ -1,6 +1,6 @@
-//! What a failure of the database is about: whether waiting helps, and what an operator can do.
+//! Classifies database failures, to determine whether a retry can help and what to advise the operator.
 
-/// What a failure is about.
+/// The cause of a store failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FailureCause {
     /// No room is left on the disk.
@@ -13,16 +13,16 @@ pub enum FailureCause {
     Busy,
     /// The server does not answer, or has ended the connection.
     Away,
-    /// The server does not take this user, or its certificate is not trusted.
+    /// The server rejects this user, or its certificate is not trusted.
     Refused,
-    /// The file is damaged, or none of this software.
+    /// The file is damaged or was not written by this software.
     Damaged,
-    /// The operation itself: the disk works, and other operations go on.
+    /// Only this operation failed; the store still works.
     Operation,
 }
 
 impl FailureCause {
-    /// From an error of SQLite.
+    /// Classifies an SQLite error.
     pub(crate) fn of(error: &sqlx::Error) -> Self {
         let error = match error {
             sqlx::Error::Database(error) => error,
@@ -35,7 +35,7 @@ impl FailureCause {
             Some(13) => Self::Full,
             Some(3 | 8 | 14) => Self::ReadOnly,
             Some(10) => Self::Failing,
-            // Locked, out of memory, interrupted: nothing of the step itself.
+            // Locked, out of memory or interrupted: the operation itself is not at fault.
             Some(5 | 6 | 7 | 9 | 15) => Self::Busy,
             Some(11 | 26) => Self::Damaged,
             _ => Self::Operation,
@@ -48,18 +48,18 @@ impl FailureCause {
         !matches!(self, Self::Damaged | Self::Operation)
     }
 
-    /// What to do about it.
+    /// Returns the operator's remedy for an SQLite database.
     pub(crate) fn advice(self) -> &'static str {
         match self {
-            Self::Full => "Free disk space where it lies",
+            Self::Full => "Free disk space on its volume",
             Self::ReadOnly => {
                 "Make its folder writable: mount the file system for writing, or fix the permissions. Under systemd the unit \
                  has to allow it with `ReadWritePaths=`"
             }
             Self::Failing => {
-                "Free disk space where it lies, or check the disk: the system's log says more"
+                "Free disk space on its volume, or check the disk: the system log has details"
             }
-            Self::Busy => "End the program that uses the file: somebody's copy or query",
+            Self::Busy => "Stop the program that locks the file, such as a copy or a query",
             Self::Damaged => {
                 "Keep the file and restore a backup in its place (`aggregator backup restore`), then start \
                  the service again"
@@ -68,14 +68,14 @@ impl FailureCause {
         }
     }
 
-    /// The same, where the database is a server's.
+    /// Returns the operator's remedy for a PostgreSQL database.
     pub(crate) fn advice_for_server(self) -> &'static str {
         match self {
             Self::Full => "Free disk space on its server",
             Self::ReadOnly => "Name the primary server under [store], or promote this one",
-            Self::Failing => "Check the disks of its server, whose log says more",
+            Self::Failing => "Check the disks of its server, whose log has details",
             Self::Busy => "Look in pg_stat_activity for what holds its locks or connections",
-            Self::Away => "Start its server, or check the way to it and `database` under [store]",
+            Self::Away => "Start its server, or check the network and `database` under [store]",
             Self::Refused => {
                 "Check `database`, `password_file`, `ca` and `client_cert` under [store], and that the user owns the database"
             }

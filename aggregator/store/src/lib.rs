@@ -1,7 +1,8 @@
 //! Durable state of the aggregator, in one SQLite file or in a PostgreSQL database.
 //!
-//! Each call of [`Store`] is one transaction: durable when it returns `Ok`, without effect when it returns `Err`. The store
-//! keeps opaque bytes and text: it never sees what a round, a manifest or a record means. Nobody else knows where state lies.
+//! Each call of [`Store`] is one transaction: durable when it returns `Ok`, without effect when it returns `Err`. The
+//! store keeps opaque bytes and text, and does not interpret rounds, manifests or logs. No other crate depends on the
+//! storage backend.
 
 pub mod access;
 pub mod books;

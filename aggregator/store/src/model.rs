@@ -10,7 +10,7 @@ use crate::failure_cause::FailureCause;
 /// Valid certificates that one member may have at a time.
 pub const MAX_VALID: i64 = 16;
 
-/// What an agency said it takes part with in a job.
+/// An agency's source statement for a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredSource {
     /// The agency.
@@ -43,10 +43,10 @@ pub struct Person {
     pub revoked_at: Option<i64>,
 }
 
-/// A certificate that is to be handed out, or was seen.
+/// A certificate about to be issued, or an external one that was presented.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewCertificate {
-    /// Whose it is.
+    /// The member who holds the certificate.
     pub member: String,
     /// Serial number, hexadecimal.
     pub serial: String,
@@ -56,46 +56,46 @@ pub struct NewCertificate {
     pub issuer: String,
     /// Serial number of the certificate with which it was renewed.
     pub renewed_from: Option<String>,
-    /// When it ends, Unix seconds.
+    /// Expiry time, in Unix seconds.
     pub ends_at: i64,
 }
 
-/// A certificate as the store knows it.
+/// A stored certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate {
-    /// What it is.
+    /// The certificate's details.
     pub certificate: NewCertificate,
-    /// When it was handed out or seen first, Unix seconds.
+    /// When it was issued or first seen, in Unix seconds.
     pub issued_at: i64,
     /// When it was revoked, if it was.
     pub revoked_at: Option<i64>,
 }
 
-/// Which authorities a member says it trusts.
+/// The certificate authorities that a member reports trusting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TrustedAuthorities {
     /// The member.
     pub member: String,
     /// Fingerprints, separated by spaces.
     pub authorities: String,
-    /// When it said so, Unix seconds.
+    /// Time of the report, in Unix seconds.
     pub said_at: i64,
 }
 
-/// What is refused at one moment.
+/// A snapshot of all revocations.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RevokedIdentities {
     /// Members that are revoked.
     pub members: Vec<String>,
-    /// Keys of certificates that are revoked and have not ended.
+    /// Keys of revoked certificates that have not expired.
     pub keys: Vec<[u8; 32]>,
     /// When each member enrolled last, Unix seconds.
     pub enrolled: Vec<(String, i64)>,
-    /// People of whom a certificate was revoked since then, each with when that was last, Unix seconds.
+    /// Users with a certificate revoked since their last enrolment, and the latest revocation time in Unix seconds.
     pub signed_out: Vec<(String, i64)>,
 }
 
-/// Where a job stands.
+/// A job's lifecycle state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JobState {
@@ -109,7 +109,7 @@ pub enum JobState {
     Failed,
 }
 
-/// A job as the store knows it.
+/// A stored job.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Job {
     /// Identifier given at submission.
@@ -120,11 +120,11 @@ pub struct Job {
     pub specification: String,
     /// When it was submitted, Unix seconds.
     pub submitted_at: i64,
-    /// Who submitted it: role and name, or the word `local`.
+    /// The submitter's role and name, or `local`.
     pub submitter: String,
-    /// The job from whose model it goes on.
+    /// The job whose model this job continues training.
     pub from_job: Option<String>,
-    /// Where it stands.
+    /// The lifecycle state.
     pub state: JobState,
     /// Why it failed, or what is waited for.
     pub reason: String,
@@ -134,9 +134,9 @@ pub struct Job {
     pub progress: String,
     /// The fixed manifest in canonical form.
     pub manifest: Option<String>,
-    /// What the coordinator needs to go on after a restart.
+    /// The coordinator's snapshot, for resuming after a restart.
     pub snapshot: Option<Vec<u8>>,
-    /// A summary, as JSON, if its record, sums and model were moved to an archive.
+    /// A summary, as JSON, if its job log, sums and model were moved to an archive.
     pub archive: Option<String>,
 }
 
@@ -151,7 +151,8 @@ pub struct CertifiedState<V = Vec<u8>> {
     pub certificate: Vec<u8>,
 }
 
-/// One step of a job. `None` and empty leave what is there. `V` holds the values that are as large as the model.
+/// The changes of one job step. `None` and empty fields leave stored values unchanged. `V` is the type of model-sized
+/// values.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Commit<V = Vec<u8>> {
     /// Stored only while the job is in this term: see [`Store::claim`](crate::Store::claim).
@@ -166,13 +167,13 @@ pub struct Commit<V = Vec<u8>> {
     pub manifest: Option<String>,
     /// The coordinator's snapshot.
     pub snapshot: Option<Vec<u8>>,
-    /// Record lines to append: sequence and line. A sequence that exists is an error.
+    /// Job log entries to append, as sequence number and line. An existing sequence number is an error.
     pub record: Vec<(u64, String)>,
     /// A published sum.
     pub sum: Option<(u32, V)>,
     /// The newest certified state.
     pub certified: Option<CertifiedState<V>>,
-    /// What agencies have said since the last step that they take part with.
+    /// Source statements received since the last step.
     pub sources: Vec<StoredSource>,
 }
 
@@ -195,7 +196,7 @@ impl<V> Default for Commit<V> {
     }
 }
 
-/// Why a token enrols nobody.
+/// The reason why an enrolment token is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TokenRefusal {
     /// Never issued here, or void since the member was revoked.
@@ -203,36 +204,35 @@ pub enum TokenRefusal {
         "the token is unknown to this aggregator, or void because its member was revoked; ask the operator for a new one"
     )]
     Unknown,
-    /// Somebody enrolled with it before.
+    /// The token was already used.
     #[error("the token has been used already; ask the operator for a new one")]
     Used,
-    /// Too late.
+    /// The token has expired.
     #[error("the token has expired; ask the operator for a new one")]
     Expired,
     /// Another agency has that signing key.
     #[error("the signing key belongs to another agency; make a new one")]
     KeyTaken,
-    /// There was a certificate of that key before.
+    /// A certificate was already issued for this key.
     #[error("the key of the certificate request has been used before; make a new one")]
     KeyUsed,
 }
 
-/// Why no certificate is renewed.
+/// The reason why a certificate renewal is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateRefusal {
     /// The member is not enrolled, or revoked.
-    #[error("this member is not enrolled any more; ask the operator for a new token")]
+    #[error("this member is no longer enrolled; ask the operator for a new token")]
     NotEnrolled,
     /// The certificate in use was revoked.
     #[error("the certificate is revoked; ask the operator for a new token")]
     Revoked,
-    /// There was a certificate of that key before.
+    /// A certificate was already issued for this key.
     #[error("the key of the certificate request has been used before; make a new one")]
     KeyUsed,
-    /// More valid certificates than anybody needs.
+    /// The member has the maximum number of valid certificates.
     #[error(
-        "this member has {} valid certificates already; wait until some have ended, or have \
-             them revoked",
+        "this member has {} valid certificates already; wait until some have expired, or have them revoked",
         MAX_VALID
     )]
     TooMany,
@@ -242,91 +242,91 @@ pub enum CertificateRefusal {
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// No such job.
-    #[error("no job {0}; `aggregator job list` shows what there is")]
+    #[error("no job {0}; `aggregator job list` shows all jobs")]
     UnknownJob(String),
     /// The member has no access any more.
-    #[error("{0} has no access any more; nothing was changed")]
+    #[error("{0} no longer has access; nothing was changed")]
     Gone(String),
-    /// The database.
+    /// An SQLite error.
     #[error("state database: {0}. {advice}", advice = FailureCause::of(.0).advice())]
     Database(sqlx::Error),
-    /// The database, where it is known in which folder.
+    /// An SQLite error, with the database's directory.
     #[error(
         "state database in {folder}: {error}. {advice}",
         folder = folder.display(),
         advice = FailureCause::of(error).advice()
     )]
     Folder {
-        /// Where the file lies.
+        /// The directory of the database file.
         folder: PathBuf,
-        /// What SQLite says.
+        /// SQLite's error.
         error: sqlx::Error,
     },
-    /// A server, or the way to it.
+    /// A PostgreSQL or network error.
     #[error("{database}: {error}. {advice}", advice = cause.advice_for_server())]
     Server {
-        /// Which one.
+        /// The database's display name.
         database: String,
-        /// What it is about.
+        /// The cause of the failure.
         cause: FailureCause,
-        /// What the server or the system says.
+        /// The server's or operating system's message.
         error: String,
     },
     /// The connection ended while a transaction was being committed.
     #[error(
-        "{database}: {error}, and no answer has come whether the change was stored. Look at that when the server is back"
+        "{database}: {error}, and it is unknown whether the change was stored. Check that when the server is back"
     )]
     AnswerLost {
-        /// Which one.
+        /// The database's display name.
         database: String,
-        /// What the server or the system says.
+        /// The server's or operating system's message.
         error: String,
     },
     /// A step of a job that another process has taken since.
-    #[error("job {0} belongs to another process now: nothing of this one is stored")]
+    #[error("job {0} belongs to another process now: this process stores nothing for it")]
     NotOwner(String),
     /// A row with that key is there already.
     #[error("state database: {0}. Nothing was changed")]
     Duplicate(String),
-    /// A server's database to which nothing was written, or no whole copy.
+    /// The PostgreSQL database is empty, or a copy into it did not finish.
     #[error(
         "{0} holds no state: check `database` under [store]. `aggregator store copy` moves a state there, `aggregator \
          backup restore` brings one back"
     )]
     NoState(String),
-    /// A server's database that knows another signing key.
+    /// The PostgreSQL database belongs to another signing key.
     #[error(
         "{0} holds the state of another federation: its signing key is not the one in this data directory. Give each \
          federation a database of its own, and every process of one the same keys"
     )]
     OtherFederation(String),
-    /// The object store, or the way to it.
+    /// An object store or network error.
     #[error("object store {place}: {problem}")]
     Objects {
-        /// Which one.
+        /// The object store's location.
         place: String,
-        /// What it is about.
+        /// The cause of the failure.
         cause: FailureCause,
-        /// What is wrong, and what to do.
+        /// The problem and its remedy.
         problem: String,
     },
-    /// An object that a row names is not there as it was written. Who needs it waits until it is.
+    /// A referenced object is missing or changed. Jobs that need it wait until it is restored.
     #[error(
-        "object {object} {fault}. Nothing of it is used: put it back from an earlier version or a copy of the object \
-         store. `aggregator store check` lists all that are lost"
+        "object {object} {fault}. It is not used: restore it from an earlier version or a copy of the object store. \
+         `aggregator store check` lists all that are lost"
     )]
     BadObject {
-        /// Where it lies.
+        /// The object's location.
         object: String,
-        /// What is wrong.
+        /// A description of the fault.
         fault: &'static str,
     },
-    /// A database that cannot be used for what is asked.
+    /// The database is unsuitable for the operation.
     #[error("{database}: {problem}")]
     Unfit {
-        /// Which one.
+        /// The database's display name.
         database: String,
-        /// Why not, and what to do.
+        /// The problem and its remedy.
         problem: String,
     },
     /// The schema is from a newer version or was tampered with.
@@ -335,15 +335,15 @@ pub enum StoreError {
     /// A stored value is not what this software writes.
     #[error("state database: corrupt value in {0}")]
     Corrupt(&'static str),
-    /// A large value cannot be read from where it lies until it is stored. Trying again would read the same.
+    /// A large value cannot be read from its scratch file. A retry would not help.
     #[error(
-        "a round cannot be read from its scratch file in the data directory: {0}. Nothing was changed: check the disk \
-         and start the service again; the job goes on from its last stored round"
+        "a round cannot be read from its scratch file in the data directory: {0}. Nothing was changed: check the \
+         disk and start the service again; the job resumes from its last stored round"
     )]
     Unreadable(std::io::Error),
 }
 
-// Said in full by the message: a source beside it would be said a second time.
+// The message includes the cause, so setting `source` would print it twice.
 impl From<sqlx::Error> for StoreError {
     fn from(error: sqlx::Error) -> Self {
         match error.as_database_error() {
@@ -360,7 +360,7 @@ impl From<sqlx::migrate::MigrateError> for StoreError {
 }
 
 impl StoreError {
-    /// What it is about.
+    /// Returns the cause of the failure.
     #[must_use]
     pub fn failure_cause(&self) -> FailureCause {
         match self {
@@ -380,7 +380,7 @@ impl StoreError {
         }
     }
 
-    /// The same error with the folder that the operator has to look after.
+    /// Adds the database's directory to an SQLite error.
     pub(crate) fn in_folder(self, folder: &Path) -> Self {
         match self {
             Self::Database(error) => Self::Folder { folder: folder.to_owned(), error },

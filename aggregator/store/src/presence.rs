@@ -1,6 +1,6 @@
-//! Which agencies are connected, and to which process: for commands beside the service, and for the other processes.
+//! The connected agencies and their processes, for commands and other processes to read.
 //!
-//! In a file it is true only while a service runs: whoever reads it has to know whether one does.
+//! With SQLite the rows are valid only while the service runs, which the caller must check.
 
 use crate::Store;
 use crate::model::StoreError;
@@ -11,15 +11,15 @@ use crate::sql::{each, query};
 pub struct Connected {
     /// The agency.
     pub agency: String,
-    /// Since when, Unix seconds.
+    /// The session's start time, in Unix seconds.
     pub since: i64,
-    /// Version of its software, in its own words.
+    /// The software version that the node reports.
     pub software: String,
 }
 
 impl Store {
-    /// Writes down sessions that have begun at a process, and forgets those of its sessions that have ended: all earlier
-    /// ones, if `left` is `None`.
+    /// Stores a process's new sessions and deletes its closed ones. If `left` is `None`, deletes all its earlier
+    /// sessions.
     pub async fn change_connected(
         &self,
         process: &str,
@@ -45,12 +45,12 @@ impl Store {
         tx.commit().await
     }
 
-    /// Who is connected, by name. On a server: to a process whose lease holds.
+    /// Returns the connected agencies by name. With PostgreSQL, only processes with a valid lease count.
     pub async fn connected(&self) -> Result<Vec<Connected>, StoreError> {
         Ok(self.connected_to().await?.into_iter().map(|(connected, _)| connected).collect())
     }
 
-    /// The same, each with its process.
+    /// Returns the connected agencies with their processes.
     pub async fn connected_to(&self) -> Result<Vec<(Connected, String)>, StoreError> {
         let whose = match self.is_shared() {
             true => format!("IN (SELECT name FROM process WHERE until > {})", self.pool.clock()),
@@ -92,7 +92,7 @@ mod tests {
             if !store.is_shared() {
                 return;
             }
-            // It has moved before the first process says that it has left.
+            // The agency connects to the second process before the first reports its disconnection.
             store.change_connected("b", &[of("nih")], Some(&[])).await.unwrap();
             store.change_connected("a", &[], Some(&["nih".to_owned()])).await.unwrap();
             assert_eq!(store.connected_to().await.unwrap(), [at("a", "nasa"), at("b", "nih")]);

@@ -1,6 +1,6 @@
-//! Projects, who is in them, and which jobs are theirs.
+//! Projects, their members and their jobs.
 //!
-//! Must not know: what a project says, and who may see what.
+//! This module neither parses projects nor enforces project isolation.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -25,7 +25,7 @@ pub struct StoredProject {
 }
 
 impl Store {
-    /// Keeps a project with its first members; false, and nothing is changed, if the name is taken.
+    /// Stores a project with its initial members. Returns false and changes nothing if the name is taken.
     pub async fn put_project(
         &self,
         name: &str,
@@ -43,7 +43,7 @@ impl Store {
         Ok(is_new)
     }
 
-    /// Lets these members in, and those out.
+    /// Adds and removes project members.
     pub async fn change_members(
         &self,
         project: &str,
@@ -90,7 +90,7 @@ impl Store {
         Ok(all.into_values().collect())
     }
 
-    /// Says whose a job is, before it is submitted.
+    /// Assigns a job to a project, before the job is submitted.
     pub async fn put_in_project(&self, job: &str, project: &str) -> Result<(), StoreError> {
         let insert = "INSERT INTO project_job (job, project) VALUES ($1, $2)";
         query(insert).bind(job).bind(project).execute(&self.pool).await?;
@@ -103,7 +103,7 @@ impl Store {
         select.fetch_optional(&self.pool).await
     }
 
-    /// The same of all jobs that have one.
+    /// Returns the project of every job that has one.
     pub async fn project_jobs(&self) -> Result<HashMap<String, String>, StoreError> {
         let select = query_as("SELECT job, project FROM project_job");
         let rows: Vec<(String, String)> = select.fetch_all(&self.pool).await?;
@@ -111,7 +111,7 @@ impl Store {
     }
 }
 
-/// Takes a member out of all projects: whoever gets the name later is in none.
+/// Removes a member from all projects, so that a later holder of the name inherits none.
 pub(crate) async fn leave_all(tx: &mut Transaction, member: &str) -> Result<(), StoreError> {
     query("DELETE FROM project_member WHERE member = $1").bind(member).execute(tx).await?;
     Ok(())

@@ -1,6 +1,6 @@
-//! Access requests, and what agencies say to them.
+//! Studies (data access requests) and the agencies' answers to them.
 //!
-//! Must not know: what a study says, and what an answer means.
+//! Both are opaque to this module.
 
 use crate::Store;
 use crate::model::StoreError;
@@ -13,35 +13,35 @@ pub(crate) const CLOSE_STUDY: &str =
 /// An access request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredStudy {
-    /// Its identity.
+    /// The hash that identifies the study.
     pub hash: [u8; 32],
     /// The text.
     pub text: String,
-    /// Who asks: role and name, or the word `local`.
+    /// The requester's role and name, or `local`.
     pub submitter: String,
-    /// When, Unix seconds.
+    /// Time of the request, in Unix seconds.
     pub at: i64,
     /// When it ended before its last day, Unix seconds, if it did.
     pub ended_at: Option<i64>,
 }
 
-/// What an agency said last to a study.
+/// An agency's latest answer to a study.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredAnswer {
     /// The agency.
     pub agency: String,
-    /// The answer's word.
+    /// The answer's status word, such as `approved`.
     pub answer: String,
-    /// Until when it holds, Unix seconds; 0 if it has no end.
+    /// Expiry time in Unix seconds, or 0 if there is none.
     pub until: i64,
-    /// When the agency said so, Unix seconds.
+    /// Time of the answer, in Unix seconds.
     pub at: i64,
-    /// What a data steward has written for the requester with a refusal; empty without that.
+    /// The data steward's message to the requester with a refusal, or empty.
     pub message: String,
 }
 
 impl Store {
-    /// Keeps a study; says whether it is new. Nobody asks for one whose access has ended.
+    /// Stores a study and returns whether it is new. A revoked member's study is not stored.
     pub async fn put_study(&self, study: &StoredStudy) -> Result<bool, StoreError> {
         let insert = "INSERT INTO study (hash, text, submitter, at) SELECT $1, $2, $3, $4
              WHERE NOT EXISTS (SELECT 1 FROM person WHERE member = $3 AND revoked_at IS NOT NULL)
@@ -56,16 +56,15 @@ impl Store {
         Ok(done.rows_affected() > 0)
     }
 
-    /// Two numbers: the first grows with every study that comes, and one of them changes with every one that ends before its
-    /// last day. Cheap enough to ask all the time.
+    /// Returns two change counters that are cheap to poll. The first grows with each new study, and one of them changes
+    /// whenever a study ends early.
     pub async fn study_changes(&self) -> Result<(u64, u64), StoreError> {
-        // A row's number is above all before it.
+        // Row identifiers only increase.
         let count = query_as("SELECT coalesce(max(rowid), 0), count(ended_at) FROM study");
         count.fetch_one(&self.pool).await
     }
 
-    /// Takes studies away that have ended before their last day, with what agencies have said to them. The newest study of
-    /// all stays.
+    /// Deletes studies that ended early, with their answers. The newest study is always kept.
     pub async fn forget_studies(&self, studies: &[[u8; 32]]) -> Result<(), StoreError> {
         let mut all = self.pool.begin().await?;
         for study in studies {
@@ -97,7 +96,7 @@ impl Store {
         })
     }
 
-    /// Keeps what an agency says to a study in the place of what it said before; false if there is no such study.
+    /// Replaces an agency's answer to a study. Returns false if the study does not exist.
     pub async fn put_answer(
         &self,
         study: &[u8; 32],
@@ -119,7 +118,7 @@ impl Store {
         Ok(done.rows_affected() > 0)
     }
 
-    /// What agencies say to a study, by name.
+    /// Returns the answers to a study, ordered by agency.
     pub async fn answers(&self, study: &[u8; 32]) -> Result<Vec<StoredAnswer>, StoreError> {
         let select = "SELECT agency, answer, until, at, message FROM study_answer WHERE study = $1 ORDER BY agency";
         let rows = query(select).bind(study).fetch_all(&self.pool).await?;
@@ -128,7 +127,7 @@ impl Store {
         })
     }
 
-    /// What one agency has said, with the hashes of the studies.
+    /// Returns one agency's answers with their study hashes.
     pub async fn answers_of(
         &self,
         agency: &str,

@@ -4,7 +4,7 @@ use tributary_launcher::Postgres;
 
 use crate::{Server, Store};
 
-/// The federation of tests.
+/// The federation's public signing key in tests.
 pub(crate) const KEY: [u8; 32] = [7; 32];
 
 /// Runs a test on an empty store in a file and, where PostgreSQL is installed, on one on a server.

@@ -19,7 +19,7 @@ use crate::target::TargetArgs;
 
 #[derive(Debug, clap::Args)]
 pub struct Archive {
-    /// The jobs, each by its identifier or the beginning of its hash.
+    /// The jobs, each given by its identifier or a prefix of its hash.
     #[arg(
         value_name = "JOB",
         required_unless_present = "older_than",
@@ -42,7 +42,7 @@ pub struct Archive {
 
 #[derive(Debug, clap::Args)]
 pub struct Unarchive {
-    /// The job's identifier, or the beginning of its hash.
+    /// The job's identifier, or a prefix of its hash.
     job: String,
     /// The archive or the job's folder in it, if that has moved.
     #[arg(long, value_name = "DIR")]
@@ -63,7 +63,7 @@ impl Archive {
             if !successors.is_empty() {
                 let successors = successors.join(", ");
                 eprintln!(
-                    "{id} stays: its model is the start of {successors}, which is not archived"
+                    "{id} is not archived: its model is the starting point of {successors}, which is not archived"
                 );
                 failed += usize::from(self.older_than.is_none());
                 continue;
@@ -92,7 +92,7 @@ impl Archive {
         Ok(())
     }
 
-    /// The chosen jobs, the newest first, so that each comes before the job whose model it goes on from.
+    /// Returns the selected jobs, newest first, so that each precedes the job whose model it continues.
     async fn select(&self, store: &Store) -> anyhow::Result<Vec<String>> {
         let mut named = BTreeSet::new();
         for name in &self.jobs {
@@ -130,7 +130,7 @@ impl Unarchive {
         let job = job_names::named(&View::whole(&store), &self.job).await?;
         archive::unarchive(&store, &job, self.from.as_deref(), &actor).await?;
         store.close().await;
-        println!("job {} is back", job.id);
+        println!("job {} is restored from the archive", job.id);
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! `aggregator audit`: the aggregator's own record of who did what and when.
+//! The `aggregator audit` command, which exports and verifies the audit log.
 
 use std::path::PathBuf;
 
@@ -12,17 +12,17 @@ use tributary_secagg::VerifyingKey;
 
 use crate::Dir;
 
-/// The aggregator's own record of who did what and when. What rounds did is in each job's evidence.
+/// Export or verify the aggregator's audit log. Rounds are logged in each job's evidence instead.
 #[derive(Debug, Subcommand)]
 pub enum Audit {
-    /// Print the hash-chained record as JSON lines.
+    /// Print the hash-chained audit log as JSON lines.
     Export {
         #[command(flatten)]
         dir: Dir,
     },
-    /// Check chain and signatures of the record, or of an export of it.
+    /// Verify the hash chain and signatures of the audit log, or of an export of it.
     Verify {
-        /// The data directory; may be left out for a file with --key.
+        /// The data directory. Optional if a file and --key are given.
         #[arg(
             long,
             env = "TRIBUTARY_AGGREGATOR_DIR",
@@ -30,15 +30,15 @@ pub enum Audit {
             required_unless_present = "key"
         )]
         data_dir: Option<PathBuf>,
-        /// Check this export instead of the record itself.
+        /// Verify this export instead of the stored audit log.
         #[arg(value_name = "AUDIT.jsonl")]
         file: Option<PathBuf>,
-        /// The aggregator's signing key, hex, as agencies have pinned it: for an auditor who has no
-        /// data directory.
+        /// The aggregator's public signing key in hex, as agencies have pinned it. For auditors without a data
+        /// directory.
         #[arg(long, value_name = "HEX", requires = "file")]
         key: Option<String>,
-        /// Check also that the record contains this head, as it was printed earlier: only this shows
-        /// that its end is not missing.
+        /// Also check that the log contains this head, printed by an earlier run. This is the only way to detect a
+        /// truncated log.
         #[arg(long, value_name = "LENGTH:HASH")]
         head: Option<String>,
         /// Succeed although the file has entries that a restore of a backup has dropped. They are listed either way.
@@ -73,7 +73,7 @@ impl Audit {
                     }
                     None => own,
                 };
-                check.run(own, ("the record", "aggregator"), |lines, key, kept| {
+                check.run(own, ("the audit log", "aggregator"), |lines, key, kept| {
                     Ok((audit::check(lines, key, kept)?, String::new()))
                 })
             }
@@ -81,8 +81,8 @@ impl Audit {
     }
 }
 
-/// The branches of the file, continued by the directory's own record, if restores explain why it is not a plain beginning
-/// of that record. In all other cases the ordinary check says what is wrong, if anything is.
+/// Splits the file, followed by the stored audit log, into branches if backup restores explain why the file is not a
+/// prefix of that log. Otherwise returns `None`, and the ordinary check reports any problem.
 fn branches(check: &RecordCheck, own: Option<&OwnRecord>) -> Option<(VerifyingKey, Branches)> {
     let key = match &check.key {
         Some(hex) => VerifyingKey::from_hex(hex).ok()?,
@@ -96,7 +96,7 @@ fn branches(check: &RecordCheck, own: Option<&OwnRecord>) -> Option<(VerifyingKe
     }
     lines.extend(own.into_iter().flat_map(|own| own.lines.iter().cloned()));
     let branches = Branches::split(&lines, &key)?;
-    // A record that has lost its end without a restore is not explained.
+    // Restores do not explain a stored log that was truncated in another way.
     own.is_none_or(|own| own.lines == branches.current).then_some((key, branches))
 }
 
@@ -105,12 +105,12 @@ fn report_lost(branches: &Branches, is_accepted: bool) -> anyhow::Result<()> {
     if count == 0 {
         return Ok(());
     }
-    println!("every entry is signed, but a restore has dropped these from the record:");
+    println!("every entry is signed, but a restore has dropped these from the audit log:");
     print!("{}", branches.describe_lost());
     ensure!(
         is_accepted,
-        "the state has forgotten {count} entries: do again what must hold, above all revocations. Then check with \
-         --accept-restores"
+        "the restore dropped {count} entries: repeat the actions that must stay in force, above all revocations. \
+         Then check with --accept-restores"
     );
     Ok(())
 }

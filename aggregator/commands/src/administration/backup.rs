@@ -29,8 +29,7 @@ pub enum Backup {
         /// The file to create; only its owner can read it.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// Include the secret keys. Whoever has such a file can act as the aggregator; protect it
-        /// like the keys themselves.
+        /// Include the secret keys. Anyone with such a file can act as the aggregator, so protect it like the keys.
         #[arg(long)]
         with_keys: bool,
         /// Write only what has changed since this backup, or since the newest one in this folder. Where that is not
@@ -49,8 +48,8 @@ pub enum Backup {
         file: PathBuf,
         #[command(flatten)]
         dir: Dir,
-        /// Folder with `ca-key.pem`, `signing-key.hex` and, where they exist, `release-key.pem` and `ca-next-key.pem`: if
-        /// they are neither in the backup nor in the directory.
+        /// Folder with `ca-key.pem`, `signing-key.hex` and, where they exist, `release-key.pem` and `ca-next-key.pem`.
+        /// Required if the keys are neither in the backup nor in the data directory.
         #[arg(long, value_name = "DIR")]
         keys: Option<PathBuf>,
     },
@@ -81,12 +80,11 @@ async fn create(dir: &DataDir, out: &Path, base: Option<&Path>, keys: bool) -> a
     }
     if !keys {
         println!(
-            "without ca-key.pem and signing-key.hex: keep one copy of them where secrets \
-             are kept, and a new one of ca-key.pem whenever the authority is replaced. \
-             release-key.pem belongs there, too, once a release was signed"
+            "without ca-key.pem and signing-key.hex: keep a copy of them in your secret store, and copy ca-key.pem \
+             again whenever the certificate authority is rotated. Add release-key.pem once a release has been signed"
         );
         if backup::is_of_rotation(&made.contents) {
-            println!("the authority is being replaced: a restore also needs ca-next-key.pem");
+            println!("the certificate authority is being rotated: a restore also needs ca-next-key.pem");
         }
     }
     warn_of_incomplete_jobs(&made.index);
@@ -94,7 +92,7 @@ async fn create(dir: &DataDir, out: &Path, base: Option<&Path>, keys: bool) -> a
     let store = dir.store().await?;
     let noted = Actor::local(dir)?.note(&store, Act::BackupMade { keys, base, incomplete }).await;
     store.close().await;
-    noted.context("the backup is complete, but the audit record has no entry for it")
+    noted.context("the backup is complete, but the audit log has no entry for it")
 }
 
 fn verify(file: &Path) -> anyhow::Result<()> {
@@ -102,7 +100,7 @@ fn verify(file: &Path) -> anyhow::Result<()> {
     for file in &chain {
         println!("{}  {}", file.contents.date(), file.path.display());
     }
-    println!("all hashes hold; a restore needs the files above");
+    println!("all hashes match; a restore needs the files above");
     if let Some((newest, bases)) = chain.split_last() {
         for base in bases.iter().filter(|base| !base.is_beside(newest)) {
             eprintln!(
@@ -132,7 +130,7 @@ fn warn_of_incomplete_jobs(index: &BackupIndex) {
 async fn restore(file: &Path, dir: &Dir, keys: Option<PathBuf>) -> anyhow::Result<()> {
     let dir = DataDir::at(&dir.data_dir);
     let contents = backup::restore(file, &dir, keys.as_deref()).await?;
-    // Everything that `serve` will need, read once.
+    // Check that everything that `serve` needs can be loaded.
     dir.config()?;
     dir.identity()?;
     let authorities = Authorities::load(&dir)?;
@@ -143,7 +141,7 @@ async fn restore(file: &Path, dir: &Dir, keys: Option<PathBuf>) -> anyhow::Resul
     let agencies = store.agencies().await?;
     let (jobs, lost) = (store.jobs().await?, store.lost_objects().await?);
     store.close().await;
-    println!("{} is as it was when the backup was made", dir.path().display());
+    println!("{} is restored to its state at the time of the backup", dir.path().display());
     println!(
         "  made by version {} at {}, {} {}, {}",
         contents.software,
@@ -152,19 +150,19 @@ async fn restore(file: &Path, dir: &Dir, keys: Option<PathBuf>) -> anyhow::Resul
         if agencies.len() == 1 { "agency" } else { "agencies" },
         counted(jobs.len(), "job")
     );
-    println!("  enrolled since: needs a new token; revoked since: revoke again");
+    println!("  members enrolled since then need a new token; repeat any later revocations");
     println_hint!(
-        "  `aggregator audit verify FILE` lists what was forgotten, from a newer copy of the record"
+        "  `aggregator audit verify FILE` lists the lost entries, given a newer copy of the audit log"
     );
     if authorities.next().is_some() {
-        println_hint!("  the certificate authority is being replaced: see `aggregator ca status`");
+        println_hint!("  the certificate authority is being rotated: see `aggregator ca status`");
     }
     super::store::lost_lines(&lost).for_each(|line| println_hint!("  {line}"));
     for job in jobs.iter().filter(|job| job.state == JobState::Training) {
         let status = JobStatus::of(&StoredJob::new(job.clone()));
         println!(
-            "  {} was at round {} of {}: it goes on if its agencies are no further. Else it waits, and keeps its \
-             place at those agencies, until you restore a newer backup or cancel it",
+            "  {} was at round {} of {}: it resumes unless its agencies are at a later round. In that case it waits, \
+             and keeps its slot at those agencies, until you restore a newer backup or cancel it",
             job.id, status.round, status.rounds
         );
     }

@@ -1,4 +1,4 @@
-//! `aggregator certificate` and `ca`: what was issued, and by which authority.
+//! The `aggregator certificate` and `aggregator ca` commands, which manage certificates and the certificate authority.
 
 use std::time::SystemTime;
 
@@ -28,9 +28,8 @@ pub enum CertificateCommand {
         #[arg(long)]
         all: bool,
     },
-    /// Refuse one certificate, and every one that was renewed from it; its live connections are
-    /// closed. Its holder stays enrolled: certificates that were not renewed from this one stay
-    /// valid.
+    /// Revoke one certificate and all that were renewed from it, and close its connections. The holder stays enrolled,
+    /// and the holder's other certificates stay valid.
     Revoke {
         #[command(flatten)]
         target: TargetArgs,
@@ -59,8 +58,8 @@ pub enum Ca {
     Retire {
         #[command(flatten)]
         dir: Dir,
-        /// Do it even if agencies do not know the newest authority yet: they will need a new token.
-        /// For an authority whose key may have leaked.
+        /// Retire the old authority even if some agencies do not trust the new one yet. They will need a new token. Use
+        /// this if the old key may have leaked.
         #[arg(long)]
         force: bool,
     },
@@ -119,7 +118,7 @@ impl Ca {
                 println!(
                     "keep a copy of ca-next-key.pem with your secrets: backups without keys need it from now on"
                 );
-                println_hint!("members take it over by themselves; see `aggregator ca status`");
+                println_hint!("members switch to it automatically; see `aggregator ca status`");
                 Ok(())
             }
             Self::Retire { dir, force } => {
@@ -166,10 +165,10 @@ async fn status(dir: &DataDir) -> anyhow::Result<()> {
     let serving = loaded.serving();
     println!("authority {}, until {}", serving.fingerprint(), end(serving));
     let Some(next) = loaded.next() else {
-        println_hint!("no other; `aggregator ca rotate` makes one");
+        println_hint!("no rotation is in progress; `aggregator ca rotate` starts one");
         return Ok(());
     };
-    println!("next authority {}, until {}; it issues", next.fingerprint(), end(next));
+    println!("next authority {}, until {}; it issues new certificates", next.fingerprint(), end(next));
     let behind = behind(&dir.store().await?, &next.fingerprint().to_string()).await?;
     for (member, why) in &behind {
         println!("not ready: {member}: {why}");
@@ -180,19 +179,20 @@ async fn status(dir: &DataDir) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What a member lacks to go on once only the newest authority is trusted.
+/// The prerequisite that a member lacks for working with the newest authority alone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Lack {
     Certificate,
     NewCertificate,
-    /// It has a certificate of that authority, which came with the authority itself; it has not said so yet.
+    /// The member received the new authority together with a certificate from it, but has not confirmed this yet.
     Word,
-    /// The same where certificates come from an agency's own authority, and nothing came with them.
+    /// The member has not confirmed the new authority, and did not receive it with a certificate, because its
+    /// certificates come from the agency's own authority.
     Authority,
 }
 
 impl Lack {
-    /// Whether it cannot connect any more then.
+    /// Whether the member can no longer connect once the old authority is retired.
     fn locks_out(self) -> bool {
         self != Self::Word
     }
@@ -201,16 +201,16 @@ impl Lack {
 impl std::fmt::Display for Lack {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::Certificate => "it has no certificate that is valid",
+            Self::Certificate => "it has no valid certificate",
             Self::NewCertificate => "its certificate is from the old authority",
             Self::Word | Self::Authority => {
-                "it has not said yet that it trusts the newest authority"
+                "it has not confirmed yet that it trusts the newest authority"
             }
         })
     }
 }
 
-/// Members that are not known to be ready for this authority alone, and why.
+/// Returns the members that are not known to be ready for the authority `next` alone, each with the reason.
 async fn behind(store: &Store, next: &str) -> anyhow::Result<Vec<(String, Lack)>> {
     let (certificates, trusting) = (store.certificates().await?, store.trusting().await?);
     let now = unix_now();
@@ -219,7 +219,7 @@ async fn behind(store: &Store, next: &str) -> anyhow::Result<Vec<(String, Lack)>
     members.extend(agencies.into_iter().filter(|a| a.revoked_at.is_none()).map(|a| a.name));
     let persons = store.persons().await?;
     members.extend(persons.into_iter().filter(|p| p.revoked_at.is_none()).map(|p| p.member));
-    // Whoever comes by links alone has none, and needs none.
+    // Users who sign in only through portal links need no certificate.
     let has_any = |member: &str| certificates.iter().any(|c| c.certificate.member == member);
     members.retain(|member| !member.contains('/') || has_any(member));
     let check = |member: String| {

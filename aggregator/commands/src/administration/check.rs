@@ -1,5 +1,5 @@
-//! What `check-config` looks at besides the configuration and the keys: ports, files, and who may read and
-//! write them. Whatever would keep the service from starting is an error, the rest a warning.
+//! The checks of `check-config` beyond configuration and keys: ports, files and permissions. A problem that would
+//! prevent the service from starting is an error, and any other is a warning.
 
 use std::fs::OpenOptions;
 use std::io::ErrorKind;
@@ -20,12 +20,12 @@ use tributary_store::Store;
 /// Checks a data directory; returns warnings. Nothing is changed, and no database is migrated.
 ///
 /// # Errors
-/// With the first thing that would keep the service from starting.
+/// On the first problem that would keep the service from starting.
 pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     let mut warnings = check_machine(dir, config)?;
-    // The service starts while the provider is away.
+    // Only a warning, because the service starts even if the identity provider is unreachable.
     if let Some(Err(why)) = SignIn::of(config, dir.path())?.map(|own| own.try_provider()) {
-        warnings.push(format!("nobody can sign in by [sign_in] now: {why}"));
+        warnings.push(format!("sign-in through [sign_in] is unavailable: {why}"));
     }
     Ok(warnings)
 }
@@ -39,11 +39,11 @@ pub(super) fn check_machine(dir: &DataDir, config: &Config) -> anyhow::Result<Ve
         database.display()
     );
     if let Some(why) = unwritable(dir.path()) {
-        bail!("{} must be written to by the service: {why}", dir.path().display());
+        bail!("{} must be writable by the service: {why}", dir.path().display());
     }
     if is_file {
         let open = OpenOptions::new().read(true).write(true).open(&database);
-        open.with_context(|| format!("{} must be written to by the service", database.display()))?;
+        open.with_context(|| format!("{} must be writable by the service", database.display()))?;
     }
     if let Some(portal) = &config.portal {
         portal_tls(dir, portal)?;
@@ -86,7 +86,7 @@ pub(super) fn check_machine(dir: &DataDir, config: &Config) -> anyhow::Result<Ve
 /// processes. Returns warnings.
 ///
 /// # Errors
-/// With the first that cannot be used.
+/// If either store is unusable or the settings conflict.
 pub async fn servers(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     let objects = config.store.object_store(dir.path())?;
     let mut warnings = Vec::new();
@@ -116,23 +116,23 @@ pub async fn servers(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<Strin
     Ok(warnings)
 }
 
-/// Whether the database file can be opened. [`check`] says why not.
+/// Whether the database file can be opened. [`check`] reports the cause if it cannot.
 fn is_writable(dir: &DataDir) -> bool {
     unwritable(dir.path()).is_none() && OpenOptions::new().write(true).open(dir.database()).is_ok()
 }
 
-/// Whether another program has an address.
+/// Whether another program is listening on `address`.
 pub fn is_taken(address: SocketAddr) -> bool {
     TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
-/// Tries an address that the service will listen on.
+/// Tests that the service could bind `address`. Returns a warning if this user may not try.
 fn port(key: &str, address: SocketAddr) -> anyhow::Result<Option<String>> {
     match TcpListener::bind(address) {
         Ok(_) => Ok(None),
-        // The service may have rights that this command has not.
+        // The service may have privileges that this command lacks.
         Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(Some(format!(
-            "{key}: {address} cannot be tried as this user: {error}; {}",
+            "{key}: {address} cannot be tested as this user: {error}; {}",
             tributary_daemon::machine::listen_advice(&error)
         ))),
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
@@ -142,14 +142,14 @@ fn port(key: &str, address: SocketAddr) -> anyhow::Result<Option<String>> {
     }
 }
 
-/// Files that others may write, and files that belong to somebody else than the directory does: what a
-/// command makes as root the service cannot write.
+/// Returns warnings about world-writable files and files whose owner differs from the directory's. The service cannot
+/// write files that a command created as root.
 fn modes(dir: &DataDir) -> anyhow::Result<Vec<String>> {
     let mut warnings = Vec::new();
     for FoundFile { path, mode, user, owner } in file_modes::files(dir.path(), &[])? {
         let shown = path.display();
         if mode & 0o002 != 0 {
-            warnings.push(format!("{shown} may be written by everybody: chmod o-w"));
+            warnings.push(format!("{shown} is world-writable: chmod o-w"));
         }
         if user != owner {
             warnings.push(format!(
@@ -195,7 +195,7 @@ mod tests {
             let open = std::fs::Permissions::from_mode(0o666);
             std::fs::set_permissions(dir.database(), open).unwrap();
             let warnings = check(&dir, &config).unwrap().join("\n");
-            assert!(warnings.contains("aggregator.db may be written by everybody"), "{warnings}");
+            assert!(warnings.contains("aggregator.db is world-writable"), "{warnings}");
         }
         std::fs::remove_file(dir.database()).unwrap();
         let error = check(&dir, &config).unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! `aggregator follow`: who is told what the aggregator's own record says.
+//! The `aggregator follow` command, which manages the targets that are notified of audit events.
 
 use tributary_control_plane::notices;
 use tributary_daemon::follow;

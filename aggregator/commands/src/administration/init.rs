@@ -1,4 +1,4 @@
-//! `aggregator init`: a data directory with everything a service needs.
+//! The `aggregator init` command, which creates a data directory.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -23,8 +23,8 @@ pub struct Init {
     /// Address to listen on.
     #[arg(long, default_value = "0.0.0.0:7443")]
     listen: SocketAddr,
-    /// DNS name or address under which nodes reach the service; may be given several times. The
-    /// listen address is added when it is a single one.
+    /// DNS name or IP address at which nodes reach the service. May be repeated. The listen address is added unless it
+    /// is a wildcard.
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
     /// Name of the federation, shown in its certificates.
@@ -41,7 +41,7 @@ pub struct Init {
     /// Add a section `[cluster]` with this `address` to the settings, so that all processes can share one file.
     #[arg(long, value_name = "HOST:PORT", requires = "settings")]
     cluster_address: Option<String>,
-    /// `listen` of that section.
+    /// The `listen` setting of the added `[cluster]` section.
     #[arg(long, value_name = "ADDRESS", requires = "cluster_address")]
     cluster_listen: Option<SocketAddr>,
 }
@@ -70,7 +70,7 @@ impl Init {
             (Ok(dir), _) => dir,
         };
         tributary_files::save(&dir.config_file(), text.as_bytes(), false)?;
-        println!("set up already; the settings are those of {}", file.display());
+        println!("set up already; using the settings in {}", file.display());
         Ok(())
     }
 
@@ -81,7 +81,7 @@ impl Init {
         Ok(format!("\n[cluster]\n{}", toml::to_string(&section)?))
     }
 
-    /// Makes the directory of a further process. The state is the cluster's, and is not touched.
+    /// Creates the data directory of an additional cluster process, without touching the shared state.
     fn join(&self, text: &str, keys: &KeyBundle) -> anyhow::Result<()> {
         let dir = DataDir::create(&self.data_dir)?;
         keys.install(&dir)?;
@@ -91,7 +91,7 @@ impl Init {
         Ok(())
     }
 
-    /// `aggregator.toml` by the options.
+    /// Generates `aggregator.toml` from the command-line options.
     fn first_settings(&self) -> anyhow::Result<String> {
         let mut hosts = self.hosts.clone();
         let ip = self.listen.ip();
@@ -101,8 +101,8 @@ impl Init {
         let given = format!("listen = \"{}\"\nhosts = {}", self.listen, toml::Value::from(hosts));
         let config = Config::parse(&given).map_err(anyhow::Error::msg);
         let config =
-            config.context("give the name under which nodes reach the service with --host")?;
-        // With the defaults, so that people see what there is.
+            config.context("use --host to specify the host name that nodes connect to")?;
+        // Write the defaults too, so that operators see the available settings.
         Ok(toml::to_string(&config)?)
     }
 
@@ -110,7 +110,8 @@ impl Init {
         let dir = DataDir::create(&self.data_dir)?;
         let identity = Identity::generate()?;
         dir.save_identity(&identity)?;
-        // Before the settings: after a server's refusal the command can be given again.
+        // Create the store before saving the settings, so that the command can be repeated if the database server
+        // refuses.
         let settings = Config::parse(text).map_err(anyhow::Error::msg)?.store;
         dir.new_store(&settings).await?.close().await;
         tributary_files::save(&dir.config_file(), text.as_bytes(), false)?;

@@ -32,7 +32,7 @@ impl KeysCommand {
         );
         let dir = dir.open()?;
         let document = KeyBundle::from_dir(&dir)?.to_json()?;
-        // Recorded first, so that no export is missing from the record.
+        // Log the export first, so that none can be missing from the audit log.
         Actor::local(&dir)?.note(&dir.store().await?, Act::KeysExported).await?;
         let Some(out) = out else { return Ok(std::io::stdout().write_all(document.as_bytes())?) };
         let file = tributary_files::create_new(&out, 0o600);

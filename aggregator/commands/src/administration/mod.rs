@@ -12,7 +12,7 @@ pub(crate) mod keys;
 pub(crate) mod status;
 pub(crate) mod store;
 
-/// A count with its noun, whose plural ends in "s": `1 job`, `2 jobs`.
+/// Formats a count with its noun, whose plural ends in "s": `1 job`, `2 jobs`.
 fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

@@ -1,4 +1,4 @@
-//! `aggregator status`: whether the service runs, who is connected, and where the jobs stand.
+//! The `aggregator status` command, which shows the service, the connected agencies and the jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,36 +22,36 @@ use tributary_wire::reasons::{PauseReason, WaitReason};
 
 use crate::administration::{check, store};
 
-/// Jobs that are over of which people hear: the newest.
+/// Maximum number of finished jobs in the text output. The newest are shown.
 const OVER: usize = 10;
 
-/// What is said.
+/// The data that the command displays.
 struct Overview {
     config: Config,
-    /// The database, and the place of its objects.
+    /// The locations of the database and of the object store.
     kept: (String, Option<String>),
     service: Option<Service>,
-    /// Those on a server, of this machine or of others, each with its jobs.
+    /// All local and remote processes that use the database server, each with its jobs.
     processes: Vec<(Process, Vec<String>)>,
     agencies: Vec<Agency>,
     /// Members that cannot connect with any certificate that is known here.
     shut_out: BTreeSet<String>,
-    /// Agencies whose nodes stay away until somebody there acts, and since when.
+    /// Agencies whose nodes refuse to connect until the agency intervenes, with the time at which that began.
     away: BTreeMap<String, i64>,
-    /// Nobody while no service runs.
+    /// The connected agencies. Empty if no service is running.
     connected: Vec<Connected>,
     /// Why the state cannot be written, and what to do.
     problem: Option<String>,
-    /// What the running processes report about that.
+    /// Storage outages that the running processes report.
     outages: Vec<Outage>,
-    /// Also those of retired jobs.
+    /// Lost objects, including those of retired jobs.
     lost: Vec<LostObject>,
     jobs: Vec<JobStatus>,
-    /// Jobs that are over and were not read, because only the newest are shown.
+    /// The number of older finished jobs that were not loaded.
     omitted: usize,
 }
 
-/// Shows it; an error, once all is shown, if the service does not run or cannot write its state.
+/// Prints the status, then fails if the service is not running or cannot write its state.
 pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let service = running::service(dir)?;
     let store = dir.store().await?;
@@ -62,7 +62,7 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let config = dir.config()?;
     let agencies = store.agencies().await?;
     let shut_out = shut_out(&store.certificates().await?, unix_now());
-    // Whoever looks may have fewer rights than the service.
+    // The user who runs this command may have fewer permissions than the service.
     let problem = disk::problem(dir.path()).filter(|problem| problem.cause != DiskCause::Denied);
     let outages = if is_served { store.outages().await? } else { Vec::new() };
     let problem = match problem {
@@ -100,7 +100,7 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     if is_served {
         return match overview.problem {
             Some(problem) => {
-                bail!("{problem}. Jobs stand still until then, and go on by themselves")
+                bail!("{problem}. Jobs are stalled until then, and resume automatically")
             }
             None => Ok(()),
         };
@@ -112,13 +112,13 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         String::new()
     };
     bail!(
-        "the service is not running{port}: no agency can connect and no job goes on. `aggregator serve`, or your \
+        "the service is not running{port}: no agency can connect and no job can run. `aggregator serve`, or your \
          service manager, starts it"
     )
 }
 
-/// Why the database or the object store takes nothing. The service probes the object store seldom while no job trains, so
-/// this command tries it too.
+/// Returns the reason, if any, why the database or object store rejects writes. The service rarely probes the object
+/// store while no job is training, so this function probes it too.
 pub(super) async fn store_problem(store: &Store, outages: &[Outage]) -> Option<String> {
     if let Some(Outage { process, problem, .. }) = outages.first() {
         let whose = if process.is_empty() { String::new() } else { format!("process {process}: ") };
@@ -134,8 +134,8 @@ pub(super) async fn store_problem(store: &Store, outages: &[Outage]) -> Option<S
     (!is_denied).then(|| problem.to_string())
 }
 
-/// The jobs that are not retired, the oldest first, and how many were left out. Unless `all` are wanted, only the newest of
-/// those that are over are read.
+/// Loads the jobs that are not retired, oldest first, and counts those omitted. Unless `all` is set, older finished
+/// jobs are omitted.
 async fn jobs(view: &View, all: bool) -> anyhow::Result<(Vec<JobStatus>, usize)> {
     if all {
         let mut jobs = arrange::statuses(view).await?;
@@ -152,7 +152,7 @@ async fn jobs(view: &View, all: bool) -> anyhow::Result<(Vec<JobStatus>, usize)>
     Ok((jobs.collect(), over.len().saturating_sub(OVER)))
 }
 
-/// The processes on a server, each with its jobs.
+/// Loads the processes that use the database server, each with its jobs.
 async fn processes(store: &Store) -> anyhow::Result<Vec<(Process, Vec<String>)>> {
     if !store.is_shared() {
         return Ok(Vec::new());
@@ -187,7 +187,7 @@ impl Overview {
             .warn(cluster_warnings(&all))
     }
 
-    /// Where web pages are, if there are any.
+    /// Returns the portal's address, if a portal is configured.
     fn portal(&self) -> Option<String> {
         self.config.portal.as_ref().map(|portal| portal.address(&self.config.hosts))
     }
@@ -226,7 +226,7 @@ impl Overview {
         let since = |Service { process, since, .. }: &Service| {
             format!("running since {} as process {process}", utc(*since))
         };
-        let portal = |portal| format!("web pages at {portal}; `aggregator portal` opens them");
+        let portal = |portal| format!("portal at {portal}; `aggregator portal` opens it");
         let service = Section::new("The service")
             .about(&format!("aggregator at {}: {state}", self.config.listen))
             .say_all(self.service.as_ref().map(since))
@@ -243,9 +243,9 @@ impl Overview {
         let earlier = self.omitted;
         let runs = self.jobs.iter().any(|job| job.state == JobState::Training);
         let jobs = Section::new("Jobs")
-            .say_all((self.is_served() && !runs).then_some("no job runs"))
+            .say_all((self.is_served() && !runs).then_some("no job is running"))
             .warn(self.jobs.iter().filter(|job| is_damaged(job)).map(|job| {
-                format!("job {} cannot go on, because stored data that it needs is damaged", job.id)
+                format!("job {} cannot continue, because stored data that it needs is damaged", job.id)
             }))
             .warn(store::lost_lines(&self.lost).take(OVER))
             .say_all(
@@ -259,7 +259,7 @@ impl Overview {
             .collect()
     }
 
-    /// Who is enrolled, and who of them is there.
+    /// Builds the section on enrolled and connected agencies.
     fn members(&self) -> Section {
         let enrolled = || self.agencies.iter().filter(|a| a.revoked_at.is_none());
         let section =
@@ -289,7 +289,7 @@ fn is_damaged(job: &JobStatus) -> bool {
     job.pause_reason == Some(PauseReason::Damaged) || job.wait_reason == Some(WaitReason::Damaged)
 }
 
-/// Members whose certificates have all ended or been revoked.
+/// Returns the members whose certificates have all expired or been revoked.
 pub(super) fn shut_out(certificates: &[Certificate], now: i64) -> BTreeSet<String> {
     let is_valid = |c: &&Certificate| c.revoked_at.is_none() && c.certificate.ends_at >= now;
     let valid: BTreeSet<&String> =
@@ -346,7 +346,7 @@ mod tests {
             "running since 1970-01-01T00:00:00Z as process 7",
             "signing key KEY\n\nAGENCIES\n  2 agencies enrolled\n  1 agencies connected\n",
             "nih     1970-01-01T00:01:00Z  0.1.0\n",
-            "not connected: nasa\n\nJOBS\n  no job runs\n",
+            "not connected: nasa\n\nJOBS\n  no job is running\n",
         ] {
             assert!(text.contains(expected), "{expected}: {text}");
         }
@@ -362,7 +362,7 @@ mod tests {
             issued_at: 0,
             revoked_at,
         };
-        // An older one that has ended does not count; one that is good does.
+        // An older expired certificate is ignored, but a valid one counts.
         let known = [
             certificate("nasa", 99, Some(5)),
             certificate("nasa", 9, None),
@@ -375,7 +375,7 @@ mod tests {
         assert!(!text.contains("nih ("), "{text}");
         let away = [("nasa".to_owned(), 60)].into();
         let text = Overview { away, ..overview(runs.service.clone()) }.to_text("KEY", None);
-        assert!(text.contains("not connected: nasa (it stays away since 1970-01-01T00:01:00Z"));
+        assert!(text.contains("not connected: nasa (its node has refused to connect since 1970-01-01T00:01:00Z"));
         let json = runs.to_json();
         assert_eq!(
             (json["serving"].as_bool(), json["service"]["process"].as_u64()),
@@ -405,7 +405,7 @@ mod tests {
         let portal =
             "listen = \"127.0.0.1:7443\"\nhosts = [\"x\"]\n[portal]\nlisten = \"127.0.0.1:8443\"\n";
         let pages = Overview { config: Config::parse(portal).unwrap(), ..down };
-        assert!(pages.to_text("KEY", None).contains("web pages at http://127.0.0.1:8443;"));
+        assert!(pages.to_text("KEY", None).contains("portal at http://127.0.0.1:8443;"));
         assert_eq!(pages.to_json()["portal"], "http://127.0.0.1:8443");
     }
 }

@@ -1,4 +1,4 @@
-//! `aggregator store`: move the state to another database or object store, and look after its objects.
+//! `aggregator store`: move the state to another database or object store, and check its objects.
 
 use std::path::{Path, PathBuf};
 
@@ -18,12 +18,13 @@ use crate::Dir;
 /// Move the state to another database or object store, or check its objects.
 #[derive(Debug, Subcommand)]
 pub enum StoreCommand {
-    /// Copy the whole state to where other settings keep it, and compare everything. The service must not run.
+    /// Copy the whole state to the store that another settings file names, and verify the copy. The service must be
+    /// stopped.
     ///
-    /// The place has to be empty: a new PostgreSQL database, or aggregator.db of the data directory where the settings
-    /// name none. If the state is in that file already, a new file takes its place. Models and sums go into the settings'
-    /// object store, if they have one. The source is then marked as moved and not opened any more. A copy that is
-    /// interrupted leaves no state.
+    /// The destination must be empty. It is a new PostgreSQL database, or aggregator.db in the data directory if the
+    /// settings name no database. If the state is already in that file, a new file replaces it. Models and sums go into
+    /// the new settings' object store, if there is one. The source is then marked as moved and is no longer opened. An
+    /// interrupted copy leaves no state at the destination.
     Copy {
         #[command(flatten)]
         dir: Dir,
@@ -31,9 +32,9 @@ pub enum StoreCommand {
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
     },
-    /// Use a state again that `store copy` has marked as moved: the one that aggregator.toml names.
+    /// Reopen the state that aggregator.toml names after `store copy` has marked it as moved.
     ///
-    /// All that was done at the new place is missing here, revocations too. To keep it, copy the state back instead.
+    /// It lacks all changes made at the destination, including revocations. To keep them, copy the state back instead.
     Reopen {
         #[command(flatten)]
         dir: Dir,
@@ -45,8 +46,8 @@ pub enum StoreCommand {
     },
     /// Accept the object store that aggregator.toml names as the state's, whatever it lacks. The service must not run.
     ///
-    /// This is for a store that is lost for good. Objects that the new one lacks are recorded as lost, and the earlier
-    /// store is refused from then on. To keep the objects, use `store copy` or restore a backup instead.
+    /// This is for a store that is permanently lost. Objects that the new one lacks are recorded as lost, and the
+    /// earlier store is refused from then on. To keep the objects, use `store copy` or restore a backup instead.
     Adopt {
         #[command(flatten)]
         dir: Dir,
@@ -72,13 +73,13 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
     let is_same_file = present.database.is_none() && settings.database.is_none();
     ensure!(
         !is_same_file || present.objects.is_some() || settings.objects.is_some(),
-        "the state is in {} already, and these settings keep it there. Nothing was changed",
+        "the state is already in {}, and these settings keep it there. Nothing was changed",
         dir.database().display()
     );
     let source = dir.store().await?;
     let copied = async {
         source.check_objects().await?;
-        // Noted first, so that the source keeps the entry and a copy that fails halfway leaves one too.
+        // Logged first, so that the source keeps the entry and a copy that fails halfway leaves one too.
         let to = match settings.server(dir.path())? {
             Some(server) => server.to_string(),
             None => dir.database().display().to_string(),
@@ -98,20 +99,20 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
     println!("  {} rows of {} tables", copied.rows, copied.tables);
     let place = copied.objects.as_ref().map(|place| format!(", in {place}")).unwrap_or_default();
     println!("  {} models and sums, {} bytes{place}", copied.values, copied.bytes);
-    println!("  all read back and compared, and the heads of {} records", copied.records);
+    println!("  all data was read back and verified, including the heads of {} logs", copied.records);
     println_hint!(
         "next: aggregator init --data-dir {} --settings {}",
         quoted(dir.path()),
         quoted(to)
     );
     let old: Vec<_> = [from.clone()].into_iter().chain(source.objects_place()).collect();
-    println!("the old state is marked as moved; then put it away: {}", old.join(" and "));
+    println!("the old state is marked as moved; archive it afterwards: {}", old.join(" and "));
     let target = dir.store_with(&settings).await?;
     lost_lines(&target.lost_objects().await?).for_each(|line| eprintln_hint!("warning: {line}"));
     let event = Act::StateCopied { from, to: copied.database, objects: copied.objects };
     let noted = actor.note(&target, event).await;
     target.close().await;
-    noted.context("the copy is complete, but the audit record has only its start")
+    noted.context("the copy is complete, but the audit log records only its start")
 }
 
 async fn check(dir: &DataDir) -> anyhow::Result<()> {
@@ -136,8 +137,8 @@ async fn check(dir: &DataDir) -> anyhow::Result<()> {
         return Ok(());
     }
     let mut message = match lost.len() {
-        1 => "1 object is lost. Put it back under this name".to_owned(),
-        count => format!("{count} objects are lost. Put them back under these names"),
+        1 => "1 object is lost. Restore it under this name".to_owned(),
+        count => format!("{count} objects are lost. Restore them under these names"),
     };
     message += &format!(
         " into {}, from an earlier version or a copy of the object store. Otherwise:",
@@ -154,7 +155,7 @@ async fn check(dir: &DataDir) -> anyhow::Result<()> {
     bail!(message)
 }
 
-/// What to do about a job whose lost objects cannot be put back.
+/// Returns the recovery steps for a job whose lost objects cannot be restored.
 fn remedy(job: &str, is_finished: bool, has_all_sums: bool) -> String {
     let archive = format!("aggregator job archive {job} --out DIR");
     let steps = if has_all_sums {
@@ -164,13 +165,13 @@ fn remedy(job: &str, is_finished: bool, has_all_sums: bool) -> String {
     };
     match (is_finished, has_all_sums) {
         (true, true) => format!("rebuild the model from its sums, without loss: {steps}"),
-        (true, false) => format!("export the model if it is intact, and give the job up: {steps}"),
+        (true, false) => format!("export the model if it is intact, and abandon the job: {steps}"),
         (false, true) => {
             format!(
                 "end the job and rebuild its last model: `aggregator job cancel {job}`, then {steps}"
             )
         }
-        (false, false) => format!("give the job up: `aggregator job cancel {job}`, then {steps}"),
+        (false, false) => format!("abandon the job: `aggregator job cancel {job}`, then {steps}"),
     }
 }
 
@@ -210,7 +211,7 @@ async fn reopen(dir: &DataDir) -> anyhow::Result<()> {
     match dir.reopen_state().await? {
         Some(copy) => {
             println!("the state is in use again, as it was when it was copied");
-            println!("next: delete the copy, {copy}, and revoke again whoever was revoked there");
+            println!("next: delete the copy, {copy}, and repeat the revocations that were made there");
             let store = dir.store().await?;
             actor.note(&store, Act::StateReopened { copy }).await?;
             store.close().await;

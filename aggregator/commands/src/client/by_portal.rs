@@ -1,6 +1,8 @@
-//! `aggregator connect --portal`: shows a code, and waits until somebody has allowed it at the portal.
+//! The client side of `aggregator connect --portal`, which shows a code and waits until the user approves it at the
+//! portal.
 //!
-//! The portal's certificate is checked as a browser does; the token that comes from there names the aggregator's authority.
+//! The portal's certificate is verified as in a browser. The token that the portal returns identifies the aggregator's
+//! certificate authority.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,33 +14,33 @@ use tributary_daemon::https::{Client, safe_address};
 use tributary_daemon::machine::host_name;
 use zeroize::Zeroizing;
 
-/// For one call.
+/// Timeout of one HTTP request.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Between two questions for the answer.
+/// Interval between polls for the user's decision.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Longest wait for a person, whatever the portal says.
+/// Maximum wait for the user, regardless of the validity that the portal announces.
 const LONGEST: Duration = Duration::from_secs(3600);
 
-/// A portal, by its address.
+/// An HTTP client for a portal's sign-in endpoints.
 pub struct Portal {
     /// Scheme, host and port.
     pub address: String,
     client: Client,
 }
 
-/// What an allowed command enrols with.
+/// The enrolment details that the portal returns after approval.
 pub struct Allowed {
     /// The one-time token.
     pub token: Zeroizing<String>,
-    /// Where the service is, `https://host:port`.
+    /// The aggregator's address, `https://host:port`.
     pub aggregator: String,
 }
 
 impl Portal {
-    /// The portal that has a page at this address. `authorities` is a PEM file with those that are trusted beside the
-    /// system's.
+    /// Creates a client from the URL of any portal page. `authorities` is a PEM file of certificate authorities to
+    /// trust in addition to the system's.
     ///
     /// # Errors
     /// If the address or the file cannot be used.
@@ -49,15 +51,15 @@ impl Portal {
         Ok(Self { address: url.origin().ascii_serialization(), client })
     }
 
-    /// Tells the person what to do, and blocks until they have.
+    /// Prints the code with instructions, and blocks until the user approves it.
     ///
     /// # Errors
-    /// If the portal cannot be asked, or nobody allows it in time.
+    /// If the portal is unreachable, or the code is denied or expires.
     pub fn wait_until_allowed(&self) -> anyhow::Result<Allowed> {
         let begun: Begun = self.ask(codes::BEGIN, ("machine", &machine()))?;
-        // It comes from another machine and goes to a terminal.
+        // Validate the code, because it is remote input that is printed to a terminal.
         let code =
-            Code::read(&begun.code).context("the portal has sent something that is no code")?;
+            Code::read(&begun.code).context("the portal has sent an invalid code")?;
         let valid = Duration::from_secs(begun.valid_seconds.into()).min(LONGEST);
         let (minutes, end) = (valid.as_secs() / 60, Instant::now() + valid);
         eprintln!(
@@ -72,12 +74,12 @@ impl Portal {
             match self.ask(codes::ANSWER, ("secret", &begun.secret)) {
                 Ok(Answer::Waiting) => trouble = None,
                 Ok(Answer::Denied) => {
-                    bail!("this command was turned away at the portal; nothing was changed")
+                    bail!("this command was denied at the portal; nothing was changed")
                 }
                 Ok(Answer::Over) => break,
                 Ok(Answer::Allowed { token, aggregator }) => {
                     let is_plain = aggregator.bytes().all(|byte| byte.is_ascii_graphic());
-                    ensure!(is_plain, "the portal has sent something that is no address");
+                    ensure!(is_plain, "the portal has sent an invalid address");
                     return Ok(Allowed { token: Zeroizing::new(token), aggregator });
                 }
                 // The code outlasts a restart of the service.
@@ -97,21 +99,21 @@ impl Portal {
         let url = safe_address(&format!("{portal}{path}")).map_err(anyhow::Error::msg)?;
         let answer = self.client.post(&url, &[field], None).map_err(|why| {
             anyhow!(
-                "{portal}: {why}. Is it the address of the web pages? An authority of your organisation is named by \
-                 --ca-file, a proxy by HTTPS_PROXY"
+                "{portal}: {why}. Is it the address of the portal? Specify your organisation's certificate authority \
+                 with --ca-file, and a proxy with HTTPS_PROXY"
             )
         })?;
         match (answer.status, serde_json::from_slice(&answer.body)) {
             (200, Ok(said)) => Ok(said),
-            (status @ 500.., _) => bail!("{portal} answers with status {status}: try again later"),
+            (status @ 500.., _) => bail!("{portal} returned status {status}: try again later"),
             _ => bail!(
-                "{portal} has no sign-in by an organisation: ask the central team for a token, and use --token-file"
+                "{portal} does not offer single sign-on: ask the central team for a token, and use --token-file"
             ),
         }
     }
 }
 
-/// Whose command this is and where, for the person who allows it.
+/// Returns the local user and host names, which the portal shows on the approval page.
 fn machine() -> String {
     match host_name().as_str() {
         "" => tributary_process::operator(),

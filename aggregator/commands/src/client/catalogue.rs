@@ -1,4 +1,4 @@
-//! Datasets, by a client: what there is, who may use it, and what has come of it.
+//! Client calls for the catalogue, studies and lineage.
 
 use anyhow::{Context as _, ensure};
 use tributary_control_plane::catalogue::Entry;
@@ -12,14 +12,14 @@ use tributary_wire::{Text, v1};
 
 use super::{Client, collect, newer, words};
 
-/// What an aggregator lacks that is older than studies.
-const STUDIES: &str = "knows no studies";
+/// Describes an aggregator that predates studies, for error messages.
+const STUDIES: &str = "does not support studies";
 
 impl Client {
-    /// What there is in the catalogue, the best first.
+    /// Searches the catalogue and returns the best matches first.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn catalogue(&mut self, wanted: Wanted) -> anyhow::Result<Vec<CatalogueEntry>> {
         let request = v1::CatalogueRequest::from(wanted);
         let stream = self.client.search_catalogue(request).await.map_err(words)?;
@@ -27,10 +27,10 @@ impl Client {
         entries.into_iter().map(|entry| Ok(entry.try_into()?)).collect()
     }
 
-    /// The same with each card checked here, too: what an aggregator passes on may be forged.
+    /// Searches the catalogue and verifies each dataset card locally, because the aggregator could forge cards.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn find(&mut self, wanted: Wanted) -> anyhow::Result<Vec<Entry>> {
         let entries = self.catalogue(wanted.clone()).await?.into_iter().map(Entry::read);
         let entries: Vec<Entry> = entries.filter(|entry| entry.answers(&wanted)).collect();
@@ -40,10 +40,10 @@ impl Client {
         Ok(entries)
     }
 
-    /// Asks agencies for access to a dataset; returns the study's hash and what the requester should know.
+    /// Submits a study. Returns its hash and notes for the requester.
     ///
     /// # Errors
-    /// The aggregator's words, or that it has made another study of the file.
+    /// If the call fails, or the stored study differs from the file.
     pub async fn request_access(
         &mut self,
         study_toml: &str,
@@ -57,25 +57,25 @@ impl Client {
         let is_same = kept.is_some_and(|kept| {
             let own = Study::from_toml(study_toml, kept.study.asked.clone());
             let own = own.map(|own| match own.project.is_some() && own.agencies.is_empty() {
-                // Those of its project.
+                // The study inherits the agencies of its project.
                 true => Study { agencies: kept.study.agencies.clone(), ..own },
                 false => own,
             });
             kept.study.asked.by == self.member && own.is_ok_and(|own| own == kept.study)
         });
-        ensure!(is_same, "the aggregator has made another study of this file: tell the agencies");
+        ensure!(is_same, "the study that the aggregator stored differs from this file: tell the agencies");
         Ok((hash, done.notes.into_iter().map(Text::into_string).collect()))
     }
 
-    /// Closes a study; what there is to know.
+    /// Closes a study and returns notes for the user.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn close_study(&mut self, hash: &str) -> anyhow::Result<Vec<String>> {
         let mut study = [0; 32];
         hex::decode_to_slice(hash, &mut study).context("the hash of a study")?;
         let reply = self.client.close_study(v1::CloseStudyRequest::from(CloseStudy { study }));
-        let reply = reply.await.map_err(newer("closes no studies"))?;
+        let reply = reply.await.map_err(newer("cannot close studies"))?;
         let notes = AccessRequested::try_from(reply.into_inner())?.notes;
         Ok(notes.into_iter().map(Text::into_string).collect())
     }
@@ -83,26 +83,26 @@ impl Client {
     /// All studies, the newest first.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn studies(&mut self) -> anyhow::Result<Vec<StudyStatus>> {
         let stream = self.client.list_studies(v1::ListStudiesRequest::default()).await;
         let reports = collect(stream.map_err(newer(STUDIES))?.into_inner()).await?;
         reports.iter().map(|report| StudyStatus::from_afar(&report.json)).collect()
     }
 
-    /// The study whose hash begins so.
+    /// Returns the study whose hash has the prefix `hash`.
     ///
     /// # Errors
-    /// The aggregator's words, or that there is none, or several.
+    /// If the call fails, or the prefix does not match exactly one study.
     pub async fn study(&mut self, hash: &str) -> anyhow::Result<StudyStatus> {
         let all = self.studies().await?;
         Ok(studies::named(all, hash, |study| study.hash.clone())?)
     }
 
-    /// What the jobs of a study have taken; `None` from an aggregator that is too old to say.
+    /// Returns the privacy budget that a study's jobs have used, or `None` if the aggregator is too old to report it.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn study_spending(&mut self, hash: &str) -> anyhow::Result<Option<Spending>> {
         let request = v1::ListStudiesRequest { spending_of: hex::decode(hash)? };
         let stream = self.client.list_studies(request).await.map_err(newer(STUDIES))?;
@@ -110,13 +110,13 @@ impl Client {
         Ok(reports.iter().find_map(|report| serde_json::from_str(&report.spending_json).ok()))
     }
 
-    /// Where a model or an answer comes from, or what a dataset is in: one JSON object.
+    /// Returns the lineage of a model or answer, or the uses of a dataset, as one JSON object.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn lineage(&mut self, traced: Traced) -> anyhow::Result<String> {
         let reply = self.client.show_lineage(v1::LineageRequest::from(traced)).await;
-        let reply = reply.map_err(newer("does not know where models come from"))?;
+        let reply = reply.map_err(newer("does not support lineage"))?;
         Ok(reply.into_inner().json)
     }
 }

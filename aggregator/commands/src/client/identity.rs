@@ -1,4 +1,4 @@
-//! The folder of a person's identity, and the two ways to one: a token from the central team, or a code at the portal.
+//! A user's identity folder, which is created with a token from the central team or with a code approved at the portal.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use tributary_transport::{ClientOptions, Enrolment, Invitation, Member, Transpor
 
 use super::by_portal::Portal;
 
-/// File in the folder that makes it one.
+/// The settings file that marks a folder as an identity.
 pub const FILE: &str = "identity.toml";
 
 /// `identity.toml`.
@@ -24,28 +24,28 @@ pub struct Settings {
     pub member: String,
     /// The aggregator's signing key, hex: evidence is signed with it.
     pub aggregator_key: String,
-    /// The web pages at which the certificate was allowed, if it was.
+    /// The address of the portal, if the identity was obtained there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub portal: Option<String>,
 }
 
 impl Settings {
-    /// Those of a folder.
+    /// Loads the settings of an identity folder.
     pub fn load(folder: &Path) -> anyhow::Result<Self> {
         let file = folder.join(FILE);
         let text = std::fs::read_to_string(&file).with_context(|| {
-            format!("{}: make an identity with `aggregator connect`", file.display())
+            format!("{}: create an identity with `aggregator connect`", file.display())
         })?;
         toml::from_str(&text).with_context(|| format!("{}", file.display()))
     }
 
-    /// What to say when the aggregator takes the folder's certificate no more.
+    /// Returns the message, with its remedy, for an expired or revoked certificate.
     pub fn way_back(&self, folder: &Path, error: &TransportError) -> String {
         let Some(portal) = &self.portal else {
             return format!("{error}. With the token: `aggregator connect` into a new folder");
         };
         let is_revoked = matches!(error, TransportError::Revoked { .. });
-        let what = if is_revoked { "is revoked" } else { "has ended" };
+        let what = if is_revoked { "is revoked" } else { "has expired" };
         format!(
             "the certificate of {} {what}. Sign in again: aggregator connect --portal {portal} --identity {}",
             self.member,
@@ -60,7 +60,7 @@ impl Settings {
 /// If the folder is in use, or the aggregator refuses.
 pub async fn connect(folder: &Path, aggregator: String, token: &str) -> anyhow::Result<()> {
     if folder.join(FILE).exists() {
-        bail!("{} holds an identity already; nothing was changed", folder.display());
+        bail!("{} already holds an identity; nothing was changed", folder.display());
     }
     let done = enrol(&aggregator, token).await?;
     save(folder, &done, aggregator, None)?;
@@ -69,11 +69,11 @@ pub async fn connect(folder: &Path, aggregator: String, token: &str) -> anyhow::
     Ok(())
 }
 
-/// The same by a code that is typed at the portal. The folder may be one that was made in this way before, for the same
-/// aggregator. `authorities` is a file with those that are trusted for the portal beside the system's.
+/// Enrols a user with a code that is entered at the portal. The folder may hold an earlier portal identity for the same
+/// aggregator. `authorities` is a file of certificate authorities to trust for the portal in addition to the system's.
 ///
 /// # Errors
-/// If the folder has another identity, nobody allows it, or the aggregator refuses.
+/// If the folder has another identity, the code is not approved, or the aggregator refuses.
 pub async fn connect_by_portal(
     folder: &Path,
     portal: &str,
@@ -94,8 +94,8 @@ pub async fn connect_by_portal(
     let key = VerifyingKey(done.aggregator_signing_key).to_string();
     ensure!(
         before.as_ref().is_none_or(|before| before.aggregator_key == key),
-        "{aggregator} has another signing key than the aggregator of {}: ask the central team why, and choose another \
-         folder; nothing was changed",
+        "{aggregator} has a different signing key from the aggregator of {}: ask the central team why, and choose \
+         another folder; nothing was changed",
         folder.display()
     );
     save(folder, &done, aggregator, Some(address))?;
@@ -134,6 +134,6 @@ fn save(
 
 fn ask_to_compare(done: &Enrolment) {
     let key = VerifyingKey(done.aggregator_signing_key);
-    println!("compare with the central team, through another channel than this connection:");
+    println!("compare with the central team, over a separate channel:");
     println!("  the aggregator's signing key {}", key.fingerprint());
 }

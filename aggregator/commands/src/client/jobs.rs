@@ -1,4 +1,4 @@
-//! Jobs, by a client: submitted, found again, ended and arranged.
+//! Client calls that submit, list, cancel and rearrange jobs.
 
 use anyhow::bail;
 use tributary_control_plane::jobs::job_list::{Found, JobFilter};
@@ -11,11 +11,11 @@ use tributary_wire::{Text, v1};
 use super::{Client, collect, name, words};
 
 impl Client {
-    /// Queues a job; returns its identifier and what the submitter should know. `from_job` names one that is over, from whose
-    /// model it goes on.
+    /// Queues a job, and returns its identifier and notes for the submitter. `from_job` names a finished job whose
+    /// model it continues.
     ///
     /// # Errors
-    /// The aggregator's words, or that it is too old to know of other jobs' models.
+    /// If the call fails, or the aggregator is too old to support `from_job`.
     pub async fn submit(
         &mut self,
         spec: &JobSpec,
@@ -23,7 +23,8 @@ impl Client {
     ) -> anyhow::Result<(String, Vec<String>)> {
         let (mut settled, mut notes) = (spec.clone(), Vec::new());
         if spec.open.any() {
-            // An older aggregator knows no open settings, and runs the job as it is settled here.
+            // An older aggregator cannot choose the settings that were left open, and runs the job with the values
+            // chosen here.
             notes.extend(older_software::limit_to_older_aggregator(&mut settled));
             let wanted = Wanted::Words(Text::clipped(&spec.dataset));
             let offered = self.catalogue(wanted).await?.into_iter().map(|offer| {
@@ -37,14 +38,14 @@ impl Client {
         let ask = SubmitJob { job_toml: settled.to_full_toml()?, from_job: other, open_job_toml };
         let reply = self.client.submit_job(v1::SubmitJobRequest::from(ask)).await.map_err(words)?;
         let done = Submitted::try_from(reply.into_inner())?;
-        // An older aggregator leaves the wish out without a word, and would spend the budget on a new beginning.
+        // An older aggregator silently ignores `from_job`, and would spend the budget on training from scratch.
         if let Some(other) = from_job
             && self.status(done.job.as_str()).await?.from_job.is_none()
         {
             self.cancel(done.job.as_str()).await?;
             bail!(
-                "the aggregator cannot go on from the model of {other}: its software is older than this. Job {} was \
-                 cancelled; ask the central team for an update",
+                "the aggregator cannot continue from the model of {other}: its software is older than this client. \
+                 Job {} was cancelled; ask the central team for an update",
                 done.job.as_str()
             );
         }
@@ -58,17 +59,17 @@ impl Client {
     /// All jobs, oldest first.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn jobs(&mut self) -> anyhow::Result<Vec<JobStatus>> {
         let stream = self.client.list_jobs(v1::ListJobsRequest {}).await.map_err(words)?;
         let reports = collect(stream.into_inner()).await?;
         reports.iter().map(|report| Ok(JobStatus::from_afar(&report.json)?)).collect()
     }
 
-    /// The jobs that somebody means, `most` of them, the newest first.
+    /// Returns up to `limit` jobs that match `filter`, newest first.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn find_jobs(&mut self, filter: &JobFilter, most: usize) -> anyhow::Result<Found> {
         let mut jobs = self.jobs().await?;
         jobs.retain(|job| filter.retired || !job.retired);
@@ -80,10 +81,10 @@ impl Client {
         Ok(Found { jobs, fit, there })
     }
 
-    /// One job.
+    /// Returns the status of a job.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn status(&mut self, job: &str) -> anyhow::Result<JobStatus> {
         let reply = self.client.job_status(name(job)?).await.map_err(words)?;
         Ok(JobStatus::from_afar(&reply.into_inner().json)?)
@@ -92,16 +93,16 @@ impl Client {
     /// Ends a job.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn cancel(&mut self, job: &str) -> anyhow::Result<()> {
         self.client.cancel_job(name(job)?).await.map_err(words)?;
         Ok(())
     }
 
-    /// Puts a job elsewhere in the queue, or away.
+    /// Changes a job's queue position, or whether it is held or retired.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn arrange(&mut self, job: &str, arrangement: Arrangement) -> anyhow::Result<()> {
         let job = JobName::parse("job", job.to_owned())?;
         let request = v1::ArrangeJobRequest::from(ArrangeJob { job, arrangement });

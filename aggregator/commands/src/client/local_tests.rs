@@ -27,7 +27,7 @@ async fn a_command_asks_the_running_service_and_does_the_same_without_one() {
     };
     assert_eq!(submit().await, (false, true));
 
-    // A service that is said to be no use shows who has answered.
+    // The reported service status shows whether the command or the running service handled the call.
     let control = ControlService::beside(&dir).await.unwrap();
     let _running = Running::begin(&dir, "127.0.0.1:7443".parse().unwrap()).unwrap();
     assert_eq!(submit().await, (true, false), "it has no socket: the command opens the state");

@@ -1,4 +1,4 @@
-//! Members, by a client: agencies, people, and the ways in for them.
+//! Client calls for agencies, users, tokens and portal links.
 
 use tributary_transport::Member;
 use tributary_wire::control::{AgencyReport, IssueToken, IssuedToken, PortalLink, Revoke, Revoked};
@@ -10,36 +10,36 @@ impl Client {
     /// All agencies.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn agencies(&mut self) -> anyhow::Result<Vec<AgencyReport>> {
         let stream = self.client.list_agencies(v1::ListAgenciesRequest {}).await.map_err(words)?;
         let reports = collect(stream.into_inner()).await?;
         reports.into_iter().map(|report| Ok(report.try_into()?)).collect()
     }
 
-    /// A one-time token.
+    /// Issues a one-time enrolment token.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn token(&mut self, member: Member, valid_hours: u32) -> anyhow::Result<IssuedToken> {
         let request = v1::IssueTokenRequest::from(IssueToken { member, valid_hours });
         let reply = self.client.issue_token(request).await.map_err(words)?;
         Ok(reply.into_inner().try_into()?)
     }
 
-    /// Refuses a member or a certificate.
+    /// Revokes a member or a certificate.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn revoke(&mut self, what: Revoke) -> anyhow::Result<Revoked> {
         let reply = self.client.revoke(v1::RevokeRequest::from(what)).await.map_err(words)?;
         Ok(reply.into_inner().try_into()?)
     }
 
-    /// A link that signs its first visitor in at the portal, within a minute.
+    /// Creates a single-use portal sign-in link that is valid for one minute.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn portal(&mut self) -> anyhow::Result<PortalLink> {
         let reply = self.client.open_portal(v1::OpenPortalRequest {}).await.map_err(words)?;
         Ok(reply.into_inner().try_into()?)

@@ -1,9 +1,9 @@
-//! An aggregator that answers: from a person's own machine, or on the aggregator's ([`local`]). Either way the same
-//! service does what is asked for, so no command has two ways.
+//! The client of the control API, for a remote aggregator or one on this machine ([`local`]). The same service handles
+//! both cases, so each command has one implementation.
 //!
-//! `aggregator connect` makes a folder with a key that never leaves it, and the commands with `--identity` use it. The
-//! certificate is renewed, and a new authority learnt, whenever a command finds it time. The way there may lead through the
-//! proxy that the environment names.
+//! `aggregator connect` creates an identity folder, whose private key is never sent anywhere, and commands use it
+//! through `--identity`. Any command renews the certificate and updates the trusted authorities when that is due.
+//! Connections honour the proxy set in the environment.
 
 mod by_portal;
 mod catalogue;
@@ -43,16 +43,17 @@ use identity::{FILE, Settings};
 pub use identity::{connect, connect_by_portal};
 pub use projects::note_default_project;
 
-/// A connection, and who has it.
+/// A connection to the control API, with the caller's identity.
 pub struct Client {
     client: ControlClient<InterceptedService<Channel, Named>>,
-    /// Where the aggregator is, `https://host:port`.
+    /// The aggregator's address, `https://host:port`.
     pub aggregator: String,
-    /// Role and name of whoever has the identity; on the aggregator's own machine the word for that.
+    /// The caller's role and name, or `LOCAL` on the aggregator's own machine.
     pub member: String,
-    /// The key with which it signs manifests and records. From elsewhere as it was when the identity was made.
+    /// The public key that verifies the aggregator's manifests and logs. A remote client uses the key stored with its
+    /// identity.
     pub signing_key: VerifyingKey,
-    /// The data directory, on its own machine.
+    /// The data directory, if the aggregator is local.
     here: Option<DataDir>,
 }
 
@@ -82,15 +83,15 @@ impl Client {
     /// Whether a service runs that could carry a job out.
     ///
     /// # Errors
-    /// If the data directory's lock cannot be looked at.
+    /// If the data directory's lock cannot be inspected.
     pub fn is_served(&self) -> anyhow::Result<bool> {
         self.here.as_ref().map_or(Ok(true), |dir| Ok(running::service(dir)?.is_some()))
     }
 
-    /// Connects, and keeps the folder's certificate fresh.
+    /// Connects with the identity in `folder`, and renews its certificate if that is due.
     ///
     /// # Errors
-    /// With what to do about it.
+    /// If the identity cannot be loaded or the connection fails. The message gives the remedy.
     pub async fn open(folder: &Path) -> anyhow::Result<Self> {
         tributary_transport::install_provider();
         let (file, settings) = (folder.join(FILE), Settings::load(folder)?);
@@ -118,8 +119,8 @@ impl Client {
     }
 }
 
-/// Renews if it is time, and takes over other authorities. A failure costs nothing today. `gains_time`: whether a new
-/// certificate would end later.
+/// Renews the certificate if that is due, and updates the trusted authorities. Failures are not fatal, because the
+/// current certificate still works. `extends_validity` states whether a new certificate would expire later.
 async fn keep_fresh(
     folder: &Path,
     channel: &Channel,
@@ -128,7 +129,7 @@ async fn keep_fresh(
     gains_time: bool,
 ) {
     let is_due = gains_time && credentials.renewal_due().is_ok_and(|due| SystemTime::now() >= due);
-    // The question alone may fail, as when the aggregator cannot write its state. The next command asks again.
+    // The refresh call may fail, for example if the aggregator cannot write its state. The next command retries it.
     let refreshed = renew::refresh(channel.clone(), &credentials).await.ok();
     let place = folder.display();
     let (fresh, what) = if is_due || refreshed.as_ref().is_some_and(|it| it.renew_now) {
@@ -159,13 +160,13 @@ fn name(job: &str) -> anyhow::Result<v1::JobRequest> {
     Ok(JobName::parse("job", job.to_owned())?.into())
 }
 
-/// What went wrong, in the aggregator's words or the connection's.
+/// Converts a gRPC status into an error with the aggregator's message or the underlying transport error.
 fn words(status: Status) -> anyhow::Error {
     match TransportError::behind(&status) {
         Some(error) => error.into(),
         None if status.code() == Code::Unimplemented => {
             anyhow::anyhow!(
-                "the aggregator does not know this call: {}",
+                "the aggregator does not support this call: {}",
                 Text::clipped(status.message())
             )
         }
@@ -178,11 +179,12 @@ fn words(status: Status) -> anyhow::Error {
     }
 }
 
-/// The same for calls that older software does not have; `lacks` says what it cannot do.
+/// Returns an error mapper like `status_to_error` for calls that older aggregators lack. `lacks` describes the missing
+/// feature.
 fn newer(lacks: &'static str) -> impl FnOnce(Status) -> anyhow::Error {
     move |status| match status.code() {
         Code::Unimplemented => anyhow::anyhow!(
-            "the aggregator {lacks}: its software is older than this. Ask the central team for an update"
+            "the aggregator {lacks}: its software is older than this client. Ask the central team for an update"
         ),
         _ => words(status),
     }

@@ -1,4 +1,4 @@
-//! The caller's own notifications, by a client.
+//! Client calls for the user's own notifications.
 
 use tributary_control_plane::notifications::Inbox;
 use tributary_wire::control::MailChange;
@@ -10,7 +10,7 @@ impl Client {
     /// Changes the caller's mail settings, and returns their notifications.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// The aggregator's error message.
     pub async fn notifications(&mut self, change: MailChange) -> anyhow::Result<Inbox> {
         let reply = self.client.notifications(v1::NotificationsRequest::from(change)).await;
         Ok(Inbox::from_afar(&reply.map_err(newer("has no notifications"))?.into_inner().json)?)

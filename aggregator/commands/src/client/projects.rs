@@ -1,4 +1,4 @@
-//! Projects, by a client.
+//! Client calls for projects.
 
 use tonic::Code;
 use tributary_control_plane::projects::{self, ProjectStatus};
@@ -8,10 +8,10 @@ use tributary_wire::{Text, v1};
 use super::{Client, collect, newer, words};
 
 impl Client {
-    /// The projects that the caller sees. An aggregator that knows no projects has none.
+    /// Returns the projects visible to the caller. The list is empty if the aggregator predates projects.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn projects(&mut self) -> anyhow::Result<Vec<ProjectStatus>> {
         let stream = match self.client.list_projects(v1::ListProjectsRequest {}).await {
             Err(status) if status.code() == Code::Unimplemented => return Ok(Vec::new()),
@@ -20,10 +20,10 @@ impl Client {
         collect(stream).await?.iter().map(|report| ProjectStatus::from_afar(&report.json)).collect()
     }
 
-    /// As [`projects::choose`]. Says which one it is where nobody has named it.
+    /// Selects a project as [`projects::choose`] does, and prints the choice if the user named none.
     ///
     /// # Errors
-    /// The aggregator's words, or that there is no such project, or several.
+    /// If the call fails, or the project is unknown or ambiguous.
     pub async fn choose_project(
         &mut self,
         wanted: Option<&str>,
@@ -38,14 +38,14 @@ impl Client {
         Ok(chosen.cloned())
     }
 
-    /// Makes, changes or closes a project; what there is to know.
+    /// Creates, changes or closes a project, and returns notes for the user.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn change_project(&mut self, change: ProjectChange) -> anyhow::Result<Vec<String>> {
         let reply = self.client.change_project(v1::ChangeProjectRequest::from(change)).await;
         let done =
-            ProjectChanged::try_from(reply.map_err(newer("knows no projects"))?.into_inner())?;
+            ProjectChanged::try_from(reply.map_err(newer("does not support projects"))?.into_inner())?;
         Ok(done.notes.into_iter().map(Text::into_string).collect())
     }
 }
@@ -53,7 +53,7 @@ impl Client {
 /// Tells the user which project was chosen for them.
 pub fn note_default_project(project: &ProjectStatus) {
     eprintln!(
-        "note: this belongs to your project {}; with `--project none` everybody with a role sees it",
+        "note: this belongs to your project {}; with `--project none` all users can see it",
         project.name()
     );
 }

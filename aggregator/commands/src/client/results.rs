@@ -1,4 +1,4 @@
-//! What jobs leave behind, by a client: models, signed releases and evidence.
+//! Client calls that download job results: models, signed releases and evidence.
 
 use tokio_stream::StreamExt as _;
 use tonic::{Status, Streaming};
@@ -13,7 +13,7 @@ impl Client {
     /// A job's model and its card.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn model(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
         Ok(receiver(self.client.fetch_model(name(job)?).await.map_err(words)?.into_inner()))
     }
@@ -21,31 +21,31 @@ impl Client {
     /// A job's signed release.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn signed_release(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
         let stream = self.client.fetch_release(name(job)?).await;
         let stream = stream
-            .map_err(newer("signs no releases (`aggregator model export` gives the model alone)"));
+            .map_err(newer("does not support signed releases (`aggregator model export` exports only the model)"));
         Ok(receiver(stream?.into_inner()))
     }
 
-    /// Lets a model out that did not pass its job's gate.
+    /// Records a waiver for a model that failed its job's fairness gate.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the reason is invalid or the call fails.
     pub async fn waive(&mut self, job: &str, reason: &str) -> anyhow::Result<()> {
         let reason = fairness::gate::reason(reason)?;
         let job = JobName::parse("job", job.to_owned())?;
         let request = v1::WaiveModelRequest::from(WaiveModel { job, reason });
         let reply = self.client.waive_model(request).await;
-        reply.map_err(newer("compares no groups of people"))?;
+        reply.map_err(newer("does not support fairness evaluation"))?;
         Ok(())
     }
 
     /// A job's evidence.
     ///
     /// # Errors
-    /// The aggregator's words.
+    /// If the call fails.
     pub async fn evidence(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
         Ok(receiver(self.client.fetch_evidence(name(job)?).await.map_err(words)?.into_inner()))
     }

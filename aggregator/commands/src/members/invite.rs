@@ -69,7 +69,7 @@ impl Invite {
         let mut written = 0;
         for (member, path) in members {
             if !self.again && member.agency().is_some_and(|agency| enrolled.contains(agency)) {
-                println!("{member} is enrolled already; --again invites it all the same");
+                println!("{member} is already enrolled; use --again to invite it anyway");
                 continue;
             }
             let earlier = earlier_token(&path, &member)?;
@@ -95,8 +95,8 @@ impl Invite {
         }
         if written > 0 {
             println_hint!(
-                "Each new invitation works once, within {} hours, at {aggregator}. Hand them over safely. An agency runs \
-                 `agency-node setup` with its file, and a person `aggregator connect --invitation`.",
+                "Each new invitation works once, within {} hours, at {aggregator}. Deliver them securely. An agency \
+                 runs `agency-node setup` with its file, and a person `aggregator connect --invitation`.",
                 self.valid_hours
             );
         }
@@ -160,7 +160,7 @@ impl ShowRoster {
             println!("{:<20} {}", agency.as_str(), VerifyingKey(*key).fingerprint());
         }
         println!(
-            "Every node has to show this fingerprint. Agencies confirm it to each other: your word does not replace theirs."
+            "Every node must show this fingerprint. Agencies must confirm it with each other: your confirmation is not enough."
         );
         println!("{}", RosterFingerprint::new(&roster));
         Ok(())

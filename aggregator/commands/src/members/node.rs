@@ -1,4 +1,4 @@
-//! `aggregator enrol` and `node`: who may take part.
+//! The `aggregator enrol` and `aggregator node` commands, which enrol, list and revoke agencies.
 
 use clap::Subcommand;
 use tributary_control_plane::identity::admission;
@@ -29,8 +29,8 @@ pub enum Enrol {
 pub enum Node {
     /// List the agencies with the fingerprints of their signing keys and their newest certificates.
     List,
-    /// Refuse an agency from now on, with every certificate and unused token it has; its live
-    /// connections are closed. A new token lets it enrol again, with a new certificate.
+    /// Revoke an agency with all its certificates and unused tokens, and close its connections. A new token lets it
+    /// enrol again.
     Revoke {
         /// The agency's name.
         agency: String,
@@ -55,7 +55,7 @@ pub(crate) async fn token(
     admission::check_hours(valid_hours)?;
     let IssuedToken { token, notes } = target.open().await?.token(member, valid_hours).await?;
     notes.iter().for_each(|note| eprintln_hint!("note: {note}"));
-    eprintln!("one-time token for {name}, valid for {valid_hours} hours; hand it over safely:");
+    eprintln!("one-time token for {name}, valid for {valid_hours} hours; deliver it securely:");
     println!("{}", *token);
     Ok(())
 }
@@ -77,7 +77,7 @@ impl Node {
     }
 }
 
-/// Refuses a member or a certificate, and says so.
+/// Revokes a member or a certificate, and prints the result.
 pub(crate) async fn revoke(target: &TargetArgs, what: Revoke) -> anyhow::Result<()> {
     let name = match &what {
         Revoke::Member { member, .. } => member.to_string(),

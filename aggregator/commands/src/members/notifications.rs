@@ -27,9 +27,9 @@ pub enum Notifications {
         /// The code.
         code: String,
     },
-    /// Get no mail. The list goes on.
+    /// Turn mail off. Notifications are still listed.
     Off,
-    /// Get mail again.
+    /// Turn mail back on.
     On,
 }
 

@@ -1,4 +1,4 @@
-//! `aggregator portal` and `role link`: the ways into the web pages.
+//! The `aggregator portal` and `role link` commands, which create sign-in links for the portal.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use crate::target::TargetArgs;
 
-/// Open the web pages in your browser, signed in with your role.
+/// Open the portal in your browser, signed in with your role.
 #[derive(Debug, clap::Args)]
 pub struct Portal {
     #[command(flatten)]
@@ -36,11 +36,11 @@ impl Portal {
             }
             None => self.target.open().await?.portal().await?.link,
         };
-        // It comes from another machine and goes to a program of this one.
+        // Validate the link, because it is remote input that is passed to a local program.
         let is_page = ["https://", "http://"].iter().any(|scheme| link.starts_with(scheme));
         let is_plain = link.bytes().all(|byte| byte.is_ascii_graphic());
-        ensure!(is_page && is_plain, "the aggregator has sent something that is no link");
-        eprintln!("this link signs you in, once and within a minute:");
+        ensure!(is_page && is_plain, "the aggregator has sent an invalid link");
+        eprintln!("this sign-in link works once, within a minute:");
         println!("{}", *link);
         if self.no_open {
             return Ok(());
@@ -53,8 +53,8 @@ impl Portal {
     }
 }
 
-/// Makes a link for somebody on the aggregator's own machine. Whoever gets one is known from then on, so that the role
-/// can be taken away.
+/// Creates a sign-in link for a user, on the aggregator's own machine. The user is registered too, so that the role can
+/// be revoked.
 pub(crate) async fn link(
     dir: &DataDir,
     member: &Member,
@@ -68,12 +68,12 @@ pub(crate) async fn link(
     let known = store.persons().await?;
     if known.iter().any(|person| person.member == name && person.revoked_at.is_some()) {
         eprintln!(
-            "note: {name} was revoked, and is let in again, without the studies and jobs of before"
+            "note: {name} was revoked, and is admitted again, without the earlier studies and jobs"
         );
     }
     store.let_in(&name, unix_now()).await?;
     if running::service(dir)?.is_none() {
-        eprintln_hint!("note: the pages are there once the service runs (`aggregator serve`)");
+        eprintln_hint!("note: the portal is available once the service runs (`aggregator serve`)");
     }
     Ok(link)
 }

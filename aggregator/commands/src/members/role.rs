@@ -1,4 +1,5 @@
-//! `aggregator role` and `connect`: people with a role, who need no account on this machine.
+//! The `aggregator role` and `aggregator connect` commands, for users who have a role but need no account on the
+//! aggregator's machine.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -21,7 +22,7 @@ use crate::Dir;
 use crate::client;
 use crate::target::TargetArgs;
 
-/// Give people a role, or take it away.
+/// Grant or revoke user roles.
 #[derive(Debug, Subcommand)]
 pub enum RoleCommand {
     /// Print a one-time token, as the last line, for one person with one role: operator (enrols and
@@ -40,15 +41,16 @@ pub enum RoleCommand {
         #[arg(long, default_value_t = 72, value_name = "HOURS")]
         valid_hours: u32,
     },
-    /// Print a link, as the last line, that signs one person in at the web pages, once and within an hour: for people
-    /// without this program. Only on the aggregator's own machine.
+    /// Print a single-use portal sign-in link, valid for an hour, as the last line. It is meant for users without this
+    /// program. Runs only on the aggregator's own machine.
     Link {
         #[command(flatten)]
         dir: Dir,
         /// Role and name, as in researcher/ada.
         member: String,
     },
-    /// List the people with a role: enrolled, revoked, or ended if the organisation's sign-in no longer gives it.
+    /// List the users and the state of each role: enrolled, revoked, or ended if the organisation's sign-in no longer
+    /// grants it.
     List {
         #[command(flatten)]
         dir: Dir,
@@ -67,23 +69,23 @@ pub enum RoleCommand {
         /// Their organisation.
         #[arg(long, alias = "organization", value_name = "TEXT", group = "fields")]
         organisation: Option<String>,
-        /// Where a data steward can reach them.
+        /// The email address at which data stewards can reach the user.
         #[arg(long, value_name = "ADDRESS", group = "fields")]
         email: Option<String>,
     },
-    /// Refuse a person from now on, with every certificate and unused token; live connections are closed. Jobs and
-    /// studies of that person end, also at the agencies. Whoever gets the name later has no part in them.
+    /// Revoke a user with all certificates and unused tokens, and close the user's connections. The user's jobs and
+    /// studies end, also at the agencies. A later user with the same name does not inherit them.
     Revoke {
         #[command(flatten)]
         target: TargetArgs,
         /// Role and name, as in researcher/ada.
         member: String,
-        /// Let the jobs go on that wait or run. They spend the agencies' budgets.
+        /// Keep the user's waiting and running jobs. They continue to spend the agencies' privacy budgets.
         #[arg(long)]
         keep_jobs: bool,
     },
-    /// Let somebody sign in by the organisation again who was revoked, without the studies and jobs of before. Only on the
-    /// aggregator's own machine.
+    /// Allow a revoked user to use the organisation's sign-in again, without the earlier studies and jobs. Runs only on
+    /// the aggregator's own machine.
     Admit {
         #[command(flatten)]
         dir: Dir,
@@ -92,20 +94,20 @@ pub enum RoleCommand {
     },
 }
 
-/// Get a role's certificate, on your own machine: by your organisation's sign-in, or for a one-time token. The key never
-/// leaves the machine.
+/// Get a client certificate on your own machine, through your organisation's sign-in or with a one-time token. The
+/// private key never leaves the machine.
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("way").required(true).args(["portal", "token_file", "invitation"]))]
 pub struct Connect {
-    /// The aggregator's web pages, https://HOST: shows a code that you type there after signing in. The certificate holds
-    /// for some hours; then run the same command again.
+    /// The portal's address, https://HOST. The command shows a code that you enter there after signing in. The
+    /// certificate is valid for some hours; run the command again when it expires.
     #[arg(long, value_name = "URL")]
     portal: Option<String>,
-    /// Authorities that are trusted for the web pages beside the system's, PEM.
+    /// PEM file of certificate authorities to trust for the portal, in addition to the system's.
     #[arg(long, value_name = "FILE", conflicts_with = "token_file")]
     ca_file: Option<PathBuf>,
-    /// The aggregator, https://HOST:PORT. Several addresses of it have commas between them. With --portal the web pages
-    /// say where it is, unless this does.
+    /// The aggregator's address, https://HOST:PORT, or several separated by commas. With --portal, the default is the
+    /// address that the portal reports.
     #[arg(long, value_name = "URL")]
     aggregator: Option<String>,
     /// File with the one-time token from the central team; `-` reads standard input.
@@ -131,7 +133,7 @@ impl RoleCommand {
                 let member = person(&member)?;
                 let dir = dir.open()?;
                 let link = super::portal::link(&dir, &member, links::HANDED_OVER).await?;
-                eprintln!("signs {member} in, once and within an hour; hand it over safely:");
+                eprintln!("one-time sign-in link for {member}, valid for an hour; deliver it securely:");
                 println!("{}", *link);
                 Ok(())
             }
@@ -179,11 +181,11 @@ impl RoleCommand {
                 let (store, actor) = (dir.store().await?, Actor::local(&dir)?);
                 anyhow::ensure!(
                     store.admit(&member, unix_now()).await?,
-                    "{member} is nobody who signs in by the organisation and is revoked; `aggregator role list` shows \
+                    "{member} is not a revoked user of the organisation's sign-in; `aggregator role list` shows \
                      them. Others get a new token or link"
                 );
                 actor.note(&store, Act::Admitted { member: member.clone() }).await?;
-                println!("{member} may sign in again, in the roles that their groups give");
+                println!("{member} may sign in again, with the roles that their groups grant");
                 Ok(())
             }
             Self::Revoke { target, member, keep_jobs } => {
@@ -193,7 +195,7 @@ impl RoleCommand {
     }
 }
 
-/// A role and a name, as they are written.
+/// Parses a user given as `ROLE/NAME`.
 fn person(text: &str) -> anyhow::Result<Member> {
     let member: Member = text.parse()?;
     if member.agency().is_some() {

@@ -1,4 +1,5 @@
-//! `aggregator access`: asks agencies for access to a dataset, once for many jobs, and shows what they say.
+//! The `aggregator study` command (alias `access`), which requests access to a dataset and shows the agencies'
+//! decisions.
 
 use std::path::{Path, PathBuf};
 
@@ -15,18 +16,18 @@ use tributary_value::calendar::utc_day;
 use crate::output;
 use crate::target::TargetArgs;
 
-/// What `--new` prints.
+/// The template that `--new` prints.
 const EXAMPLE: &str = include_str!("../../../../deploy/config/study.toml");
 
-/// The last day in it, in whose place comes one that is half a year away.
+/// The template's end date, which is replaced by a date half a year ahead.
 const EXAMPLE_DAY: &str = "2027-06-30";
 
-/// Ask agencies for access to a dataset, and follow their answers.
+/// Ask agencies for access to a dataset, and track their decisions.
 #[derive(Debug, Subcommand)]
 pub enum Access {
     /// Send a study to the agencies that have its dataset. Prints the study's hash as the last line.
     ///
-    /// A data steward at each agency decides about it once. Jobs and questions then name the study, with `--study`.
+    /// A data steward at each agency decides on it once. Jobs and queries then name the study, with `--study`.
     Request {
         /// The study, TOML; `--new` prints one to fill in.
         #[arg(value_name = "STUDY.toml", required_unless_present = "new")]
@@ -34,28 +35,28 @@ pub enum Access {
         /// Print a file to fill in. Nothing is sent.
         #[arg(long, conflicts_with = "file")]
         new: bool,
-        /// In this project, or `none`. Without it: the file's, or your one project that fits.
+        /// The study's project, or `none`. Default: the project in the file, or your only matching project.
         #[arg(long)]
         project: Option<String>,
     },
-    /// Show a study and what each agency says to it; without STUDY, all that are open.
+    /// Show a study with each agency's decision. Without STUDY, show all open studies.
     Status {
-        /// The study's hash, or the beginning of it.
+        /// The study's hash, or a prefix of it.
         study: Option<String>,
-        /// As JSON: one object, or an array without STUDY.
+        /// Print JSON: one object, or an array without STUDY.
         #[arg(long)]
         json: bool,
     },
-    /// Close a study of your own before its last day: no job or question can name it from then on.
+    /// Close one of your studies before its end date, so that no new job or query can use it.
     ///
-    /// Those that wait or run go on. Once they are over the agencies hear that the study is, too.
+    /// Waiting and running jobs continue. When they have finished, the agencies are notified that the study has ended.
     Close {
-        /// The study's hash, or the beginning of it.
+        /// The study's hash, or a prefix of it.
         study: String,
     },
     /// List the studies, newest first, a line each.
     List {
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
@@ -104,7 +105,7 @@ async fn request(target: &TargetArgs, file: &Path, project: Option<String>) -> a
     let wanted = project.or(study.project.take());
     let project = client.choose_project(wanted.as_deref(), &study.dataset, &study.agencies).await?;
     study.project = project.map(|status| status.project.name);
-    // The aggregator says who asks.
+    // The aggregator fills in the requester.
     let text = toml::to_string(&Study { asked: Asked::default(), ..study })?;
     let (hash, notes) = client.request_access(&text).await?;
     notes.iter().for_each(|note| eprintln_hint!("{note}"));
@@ -112,8 +113,7 @@ async fn request(target: &TargetArgs, file: &Path, project: Option<String>) -> a
     Ok(())
 }
 
-/// The study that a file describes. All mistakes are named here: what comes back from elsewhere has room for one
-/// line.
+/// Reads a study file. It is validated locally so that all errors can be reported; a remote error holds only one line.
 fn read(file: &Path) -> anyhow::Result<Study> {
     let text = tributary_files::read_text(file).context("reading the study")?;
     let asked = Asked { by: LOCAL.to_owned(), on: utc_day(unix_now()) };

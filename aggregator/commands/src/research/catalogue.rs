@@ -1,4 +1,4 @@
-//! `aggregator catalogue`: which datasets agencies have on offer, and what they publish about them.
+//! The `aggregator catalogue` command, which searches, shows and exports the agencies' dataset cards.
 
 use std::path::PathBuf;
 
@@ -17,16 +17,16 @@ use tributary_wire::limits::MAX_TEXT_CHARS;
 use crate::client::Client;
 use crate::target::TargetArgs;
 
-/// Find out which datasets agencies have, and what they say about them.
+/// Search the agencies' datasets and their descriptions.
 #[derive(Debug, Subcommand)]
 pub enum Catalogue {
     /// List the datasets that match all of these words, best matches first; without words, all datasets.
     ///
     /// Searches names, titles, keywords, columns and descriptions. The beginning of a word is enough.
     Search {
-        /// The words.
+        /// The search terms.
         words: Vec<String>,
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
@@ -41,19 +41,19 @@ pub enum Catalogue {
     },
     /// Export the whole catalogue to a file, for other catalogues.
     Export {
-        /// The vocabulary.
+        /// The metadata format.
         #[arg(long, value_enum, default_value_t = CatalogueFormat::DcatUs)]
         format: CatalogueFormat,
-        /// The file.
+        /// The output file.
         #[arg(long, default_value = "data.json")]
         out: PathBuf,
     },
 }
 
-/// How one dataset is shown.
+/// The output format for one dataset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     Text,
     /// The card as it was signed, with its signature.
     Json,
@@ -63,7 +63,7 @@ pub enum Format {
     Croissant,
 }
 
-/// How the whole catalogue is written.
+/// The export format of the catalogue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum CatalogueFormat {
     /// DCAT-US 3.0.
@@ -76,7 +76,7 @@ impl Catalogue {
             Self::Search { words, json } => {
                 let words = words.join(" ");
                 let fits = words.chars().count() <= MAX_TEXT_CHARS;
-                ensure!(fits, "search for at most {MAX_TEXT_CHARS} characters");
+                ensure!(fits, "the search text must be at most {MAX_TEXT_CHARS} characters");
                 let mut client = target.open().await?;
                 let found = client.find(Wanted::Words(Text::clipped(&words))).await?;
                 if json {
@@ -102,7 +102,7 @@ impl Catalogue {
                 let (found, service) = (client.find(wanted).await?, client.aggregator.clone());
                 let entry = found.first().context("the aggregator found nothing")?;
                 let card = || {
-                    let none = "the agency has published no card, which has what this format needs";
+                    let none = "the agency has published no dataset card, which this format requires";
                     entry.card.as_ref().context(none)
                 };
                 let shown = match format {
@@ -137,7 +137,7 @@ impl Catalogue {
     }
 }
 
-/// The reader's studies that are open; none where they cannot be had, since they are said by the way.
+/// Returns the user's open studies. Errors yield an empty list, because the studies only annotate the output.
 async fn own_studies(client: &mut Client) -> Vec<StudyStatus> {
     let mut studies = client.studies().await.unwrap_or_default();
     studies.retain(|study| !study.is_over && study.submitter == client.member);

@@ -1,4 +1,4 @@
-//! `aggregator fairness`: how a job's model treats groups of people, and a job that repairs it.
+//! The `aggregator fairness` command, which shows a model's fairness metrics and writes a repair job.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -19,18 +19,19 @@ use crate::target::TargetArgs;
 /// Show whether a job's model is fair to groups of people, and write a job that repairs it.
 #[derive(Debug, Subcommand)]
 pub enum FairnessCommand {
-    /// Show each line of the job's gate, the figures of every group, and whose data widened the gap if the job asks.
+    /// Show each criterion of the job's fairness gate, the metrics of every group, and the attribution to agencies if
+    /// the job requested it.
     Show {
-        /// The job's identifier, or the beginning of its hash (8 digits or more).
+        /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Write the job's file again with [repair]: training then leaves records out, so that positive labels are as frequent
-    /// in one group as in another. It goes by counts that the job has published.
+    /// Write a copy of the job file with a `[repair]` section. Training then omits records so that positive labels are
+    /// equally frequent in all groups. The repair is based on counts that the job has published.
     Repair {
-        /// The job's identifier, or the beginning of its hash (8 digits or more).
+        /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
         /// The new file; without it the job is printed.
         #[arg(long, value_name = "FILE")]
@@ -38,7 +39,7 @@ pub enum FairnessCommand {
     },
 }
 
-/// What a job says of groups, and its file.
+/// A job's fairness results and its job file.
 struct Found {
     json: Value,
     fairness: Fairness,
@@ -81,11 +82,11 @@ impl Found {
         let status = target.open().await?.status(job).await?;
         ensure!(
             status.archived_at.is_none(),
-            "job {job} is archived: an operator can bring it back with `aggregator job unarchive`"
+            "job {job} is archived: an operator can restore it with `aggregator job unarchive`"
         );
         ensure!(
             status.fairness.is_some() || status.lost_objects.is_empty(),
-            "job {job} has lost objects: an operator runs `aggregator store check`"
+            "job {job} has lost objects: ask an operator to run `aggregator store check`"
         );
         let is_over = matches!(status.state, JobState::Done | JobState::Failed);
         ensure!(
@@ -95,20 +96,20 @@ impl Found {
         );
         let mut json = status.fairness.with_context(|| {
             format!(
-                "job {job} says nothing of groups: its file has no [fairness], or its results are for whoever asked for its \
-                 study"
+                "job {job} has no fairness results: its file has no [fairness], or only the requester of its study \
+                 may see them"
             )
         })?;
         clean(&mut json);
         let fairness = serde_json::from_value::<Fairness>(json.clone());
         let other =
-            "the aggregator says this in another way than this software knows: is it newer?";
+            "cannot parse the aggregator's fairness results: is its software newer?";
         let fairness = fairness.context(other)?;
         Ok(Self { json, fairness, specification: status.specification.unwrap_or_default() })
     }
 }
 
-/// Somebody's own job file is not lost for it.
+/// Writes a new file. Fails if it exists, so that a user's job file is never overwritten.
 fn write_new(path: &Path, text: &str) -> anyhow::Result<()> {
     let file = File::create_new(path);
     let mut file = file.with_context(|| format!("{}: name a new file", path.display()))?;

@@ -11,16 +11,16 @@ use tributary_wire::control::Wanted;
 
 use crate::client::Client;
 
-/// What a researcher wants to predict.
+/// The options that describe the prediction task.
 #[derive(Debug, Clone, clap::Args)]
 pub struct JobOptions {
-    /// The dataset, by the name that agencies have for it.
+    /// The dataset's name at the agencies.
     pub dataset: String,
-    /// What is to be predicted.
+    /// The column to predict.
     #[arg(long, value_name = "COLUMN")]
     pub target: String,
-    /// How long each record was followed, where the target says whether something happened: then it is learned when it
-    /// does.
+    /// The column with each record's follow-up time. The target then indicates an event, and the model learns the time
+    /// to that event.
     #[arg(long, value_name = "COLUMN")]
     pub duration: Option<String>,
     /// With --duration, the value of the target that means that the event happened.
@@ -29,21 +29,21 @@ pub struct JobOptions {
     /// The class whose probability is predicted [default: the one that means yes, or else the second on the cards].
     #[arg(long, value_name = "VALUE", conflicts_with = "event", allow_hyphen_values = true)]
     pub positive: Option<String>,
-    /// What the target holds, where its bounds or values could mean several things.
+    /// The type of the target, if its bounds or values are ambiguous.
     #[arg(long, value_name = "KIND",
         value_parser = PossibleValuesParser::new(Kind::NAMES).try_map(|kind| kind.parse::<Kind>()))]
     pub kind: Option<Kind>,
-    /// Of a count, the column that says how long, or how much, was counted.
+    /// For a count target, the column with the exposure, such as the observation time.
     #[arg(long, value_name = "COLUMN")]
     pub exposure: Option<String>,
-    /// Which person a record belongs to, where people have several: then it is persons who are hidden.
+    /// The column that identifies persons who have several records. Privacy then protects whole persons.
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
     /// Leave a column out. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub ignore: Vec<String>,
-    /// Epsilon of the differential privacy, or `none` for a model without [default: 2, or less to fit published limits and
-    /// the study].
+    /// Privacy parameter epsilon, or `none` for a model without differential privacy [default: 2, or less to fit
+    /// published limits and the study].
     #[arg(long, value_name = "E")]
     pub epsilon: Option<Promise>,
     /// The model family [default: trees, unless more agencies allow another].
@@ -102,7 +102,7 @@ pub(super) async fn run(
     let wanted = |words: &str| Wanted::Words(Text::clipped(words));
     let mut entries = client.find(wanted(&wish.dataset)).await?;
     if drafting::of_dataset(&entries, &wish.dataset).next().is_none() {
-        // Among all there may be one with nearly that name.
+        // Fetch all datasets, to suggest one with a similar name.
         entries = client.find(wanted("")).await?;
     }
     let is_study_implied = study.is_none();

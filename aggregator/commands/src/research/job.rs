@@ -15,10 +15,10 @@ use crate::output;
 use crate::research::first_job::{self, JobOptions};
 use crate::target::TargetArgs;
 
-/// Jobs in a list that does not say how many it is to have.
+/// Default number of jobs that `job list` shows.
 const LISTED: usize = 50;
 
-/// Submit jobs and follow them.
+/// Submit and monitor jobs.
 #[derive(Debug, Subcommand)]
 pub enum JobCommand {
     /// Print a job file that predicts a column of a dataset, with the bounds and values that agencies publish.
@@ -30,11 +30,12 @@ pub enum JobCommand {
     New {
         #[command(flatten)]
         options: Box<JobOptions>,
-        /// For this study (its hash, or the beginning of it): within its agencies, its columns and what is left of its
-        /// epsilon. Without it the job names no study, but keeps within the epsilon of your newest one, unless this is `none`.
+        /// Write the job for this study (its hash, or a prefix of it), within its agencies, columns and remaining
+        /// epsilon. By default the job names no study but keeps within the epsilon of your newest one; `none` disables
+        /// that.
         #[arg(long)]
         study: Option<String>,
-        /// For this project and its agencies, or `none`. Without it: your one project that has the dataset.
+        /// Write the job for this project and its agencies, or `none`. Default: your only project that has the dataset.
         #[arg(long)]
         project: Option<String>,
     },
@@ -45,79 +46,79 @@ pub enum JobCommand {
         /// The job, TOML.
         #[arg(value_name = "JOB.toml")]
         job: PathBuf,
-        /// Run fewer or more training rounds than the file says.
+        /// Override the file's number of training rounds.
         #[arg(long)]
         rounds: Option<u32>,
-        /// Only the first so many agencies of the file.
+        /// Use only this many agencies, from the start of the file's list.
         #[arg(long)]
         agencies: Option<usize>,
-        /// Start from the model of this job (its identifier, or the beginning of its hash), which must be over. Model, features and label
-        /// must be the same; agencies, rounds, learning rates and noise may differ.
+        /// Start from the model of this job (its identifier, or a prefix of its hash), which must have ended. Model,
+        /// features and label must be the same; agencies, rounds, learning rates and noise may differ.
         #[arg(long, value_name = "JOB")]
         from_job: Option<String>,
-        /// Run under this study (its hash, or the beginning of it), which agencies have approved: see `aggregator
+        /// Run under this study (its hash, or a prefix of it), which agencies have approved: see `aggregator
         /// study`.
         #[arg(long)]
         study: Option<String>,
-        /// In this project, or `none`. Without it: the file's, or your one project that fits.
+        /// The job's project, or `none`. Default: the project in the file, or your only matching project.
         #[arg(long)]
         project: Option<String>,
     },
-    /// List the jobs, the newest first: the day, where each stands, its dataset, who submitted it, and what it asks.
+    /// List the jobs, newest first, with date, state, dataset, submitter and task.
     List {
-        /// Only jobs with all of these words in their name, dataset or purpose, or in what they ask.
+        /// Only jobs with all of these words in their name, dataset, purpose or task.
         words: Vec<String>,
         /// Only jobs on this dataset.
         #[arg(long, default_value = "", hide_default_value = true)]
         dataset: String,
-        /// Only jobs that stand so; `open` are those that wait or run.
+        /// Only jobs in this state; `open` means waiting or running.
         #[arg(long, default_value = "", hide_default_value = true, value_parser = state)]
         state: String,
         /// Only jobs of this person: a name, or role and name as in researcher/ada.
         #[arg(long, default_value = "", hide_default_value = true, value_name = "PERSON")]
         by: String,
-        /// At most so many; 50 if you do not say, and with --json or --all every one.
+        /// Maximum number of jobs to list. Default: 50, or unlimited with --json or --all.
         #[arg(long, value_name = "NUMBER")]
         limit: Option<usize>,
         /// Include retired jobs.
         #[arg(long)]
         all: bool,
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Show a job's progress, what it waits for, and who is missing.
+    /// Show a job's progress, what it waits for, and which agencies are missing.
     Status {
-        /// The job's identifier, or the beginning of its hash as agencies see it (8 digits or more).
+        /// The job's identifier, or a prefix of its hash as agencies see it (8 digits or more).
         job: String,
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// End a job that waits or runs. What its rounds cost stays charged.
+    /// Cancel a waiting or running job. The privacy cost of its rounds so far stays charged.
     Cancel(Which),
-    /// Hold a waiting job back until `resume`. Those behind it go on.
+    /// Hold a waiting job until `resume`. Later jobs may overtake it.
     Hold(Which),
-    /// Let a job that was held back take its turn.
+    /// Return a held job to the queue.
     #[command(alias = "release")]
     Resume(Which),
-    /// Put a waiting job before all others. The one that runs is not interrupted.
+    /// Move a waiting job to the front of the queue. Running jobs are not interrupted.
     First(Which),
-    /// Hide a job that is over from lists. Its model and its evidence stay.
+    /// Hide a finished job from lists. Its model and evidence are kept.
     Retire(Which),
-    /// Move the evidence of finished jobs into a folder, and remove their records, sums and models from the state.
+    /// Move the evidence of finished jobs into a folder, and remove their logs, sums and models from the state.
     ///
-    /// Each job's evidence is verified before anything is removed. Its status and lineage stay. Runs on the aggregator's
-    /// machine, also while the service does.
+    /// Each job's evidence is verified before anything is removed. Its status and lineage stay. Runs on the
+    /// aggregator's machine, also while the service does.
     Archive(archive::Archive),
     /// Bring an archived job back from its evidence.
     Unarchive(archive::Unarchive),
-    /// Write a job's manifest, round record and published sums into a folder, for
+    /// Write a job's manifest, job log and published sums into a folder, for
     /// `simulate verify` and `simulate finish`.
     Export {
-        /// The job's identifier, or the beginning of its hash as agencies see it (8 digits or more).
+        /// The job's identifier, or a prefix of its hash as agencies see it (8 digits or more).
         job: String,
-        /// The folder.
+        /// The output folder.
         #[arg(long)]
         out: PathBuf,
     },
@@ -125,7 +126,7 @@ pub enum JobCommand {
 
 #[derive(Debug, clap::Args)]
 pub struct Which {
-    /// The job's identifier, or the beginning of its hash as agencies see it (8 digits or more).
+    /// The job's identifier, or a prefix of its hash as agencies see it (8 digits or more).
     job: String,
 }
 
@@ -196,23 +197,23 @@ impl JobCommand {
     }
 }
 
-/// What somebody can do who does not see the job that was meant.
+/// Returns a hint if the job list is empty or truncated.
 fn next_step(found: &Found, filter: &JobFilter) -> Option<String> {
     let Found { jobs, fit, there } = found;
     Some(match (jobs.is_empty(), there) {
         (true, 0) => {
-            "there is no job yet: `aggregator query` asks a question, `aggregator job submit` trains a model".to_owned()
+            "there is no job yet: `aggregator query` runs a query, `aggregator job submit` trains a model".to_owned()
         }
-        (true, _) if !filter.is_empty() => format!("none of {there} jobs fits; fewer words find more"),
+        (true, _) if !filter.is_empty() => format!("none of {there} jobs matches; try fewer search terms"),
         _ if jobs.len() < *fit => format!(
-            "{} of {fit} jobs: --limit shows more, and words, --dataset, --state or --by find one",
+            "{} of {fit} jobs: --limit shows more; filter with search terms, --dataset, --state or --by",
             jobs.len()
         ),
         _ => return None,
     })
 }
 
-/// One of the words for where a job stands.
+/// Validates the value of `--state`.
 fn state(text: &str) -> Result<String, String> {
     let words = STATES.map(|(word, _)| word);
     let is_one = text.is_empty() || words.iter().any(|word| word.eq_ignore_ascii_case(text));

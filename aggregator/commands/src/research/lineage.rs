@@ -1,4 +1,4 @@
-//! `aggregator lineage`: where a model or an answer comes from, and what a dataset is in.
+//! The `aggregator lineage` command, which shows the provenance of a model or answer, or the uses of a dataset.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use tributary_wire::control::{JobName, Traced, Wanted};
 
 use crate::target::TargetArgs;
 
-/// Show where a model or an answer comes from, or what a dataset is in.
+/// Show the provenance of a model or answer, or the uses of a dataset.
 #[derive(Debug, Args)]
 pub struct LineageArgs {
     #[command(flatten)]
@@ -21,11 +21,11 @@ pub struct LineageArgs {
     /// The file of an exported model, or a job's identifier or hash.
     #[arg(value_name = "MODEL|JOB", required_unless_present = "dataset")]
     what: Option<String>,
-    /// Show instead which models and answers have this dataset in them, and who was given them: agency and name, as in
+    /// Show instead the models and answers that used this dataset, and their recipients. Give agency and name, as in
     /// nih/flights.
     #[arg(long, value_name = "AGENCY/NAME", conflicts_with = "what")]
     dataset: Option<String>,
-    /// As JSON.
+    /// Print JSON.
     #[arg(long)]
     json: bool,
 }
@@ -63,7 +63,7 @@ impl LineageArgs {
                 let said = match known {
                     true => "is as it was given out",
                     false => {
-                        "is NOT among the files given out: changed since, or older than these notes"
+                        "is NOT among the exported files: it was changed, or predates the logging of exports"
                     }
                 };
                 println!("\n{} {said}", file.display());
@@ -73,25 +73,25 @@ impl LineageArgs {
     }
 }
 
-/// A job by its hash or its identifier.
+/// Parses a job's hash or identifier.
 fn named(what: &str) -> anyhow::Result<Traced> {
     let mut hash = [0; 32];
     if hex::decode_to_slice(what, &mut hash).is_ok() {
         return Ok(Traced::JobHash(hash));
     }
     let job = JobName::parse("job", what.to_owned());
-    Ok(Traced::Job(job.with_context(|| format!("{what} is no file, and no job's name"))?))
+    Ok(Traced::Job(job.with_context(|| format!("{what} is neither a file nor a job's name"))?))
 }
 
 /// Hash of the job that a model file names.
 fn job_of(file: &Path) -> anyhow::Result<[u8; 32]> {
     let shown = file.display();
-    // Its words name their cause themselves.
+    // The error's message already includes its cause.
     let described = read_description(file)
         .map_err(|error| anyhow!("{shown} is not the file of an exported model ({error})"))?;
     let job = described
         .job
-        .with_context(|| format!("{shown} names no job: it is a baseline and no exported model"))?;
+        .with_context(|| format!("{shown} names no job: it is a baseline, not an exported model"))?;
     let mut hash = [0; 32];
     hex::decode_to_slice(&job, &mut hash).with_context(|| format!("{shown}: the job's hash"))?;
     Ok(hash)

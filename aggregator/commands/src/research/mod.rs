@@ -1,4 +1,4 @@
-//! Commands for datasets, studies, projects, questions, jobs and models.
+//! Commands for datasets, studies, projects, queries, jobs and models.
 
 pub(crate) mod access;
 pub(crate) mod catalogue;

@@ -1,4 +1,4 @@
-//! `aggregator model`: hand out what a job has trained, and let a model out that did not pass.
+//! The `aggregator model` command, which exports models and records fairness waivers.
 
 use std::path::{Path, PathBuf};
 
@@ -12,20 +12,21 @@ use crate::target::TargetArgs;
 /// Export models, alone or as signed releases.
 #[derive(Debug, Subcommand)]
 pub enum Model {
-    /// Write a job's model as safetensors, with its provenance in the metadata, and beside it its card
-    /// and the files by which other software loads it: of the newest certified state, or of the best evaluation where
-    /// the job keeps that one.
+    /// Export a job's model as safetensors, with its model card and the files that other software needs to load it.
+    ///
+    /// The provenance is in the file's metadata. The model is that of the newest certified state, or of the best
+    /// evaluation if the job keeps that one.
     Export {
-        /// The job's identifier, or the beginning of its hash (8 digits or more).
+        /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
-        /// The file.
+        /// The output file.
         #[arg(long, default_value = "model.safetensors")]
         out: PathBuf,
     },
-    /// Write a signed release into a folder: what `export` writes, where the model comes from in forms that other
-    /// software reads, and a signature over all of it.
+    /// Write a signed release into a folder: the exported files, their provenance in standard formats, and a signature
+    /// over both.
     Release {
-        /// The job's identifier, or the beginning of its hash (8 digits or more).
+        /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
         /// The folder, which must not have files in it.
         #[arg(long, value_name = "DIR")]
@@ -33,10 +34,10 @@ pub enum Model {
     },
     /// Allow the export of a model that failed its job's fairness gate, or whose groups were never compared.
     ///
-    /// For an operator who did not submit the job. The reason stands on the model's card, in its signed release and in the
-    /// aggregator's own record, with the name of whoever decides. It cannot be taken back.
+    /// Requires an operator who did not submit the job. The reason and the operator's name appear in the model card,
+    /// the signed release and the audit log. A waiver cannot be withdrawn.
     Waive {
-        /// The job's identifier, or the beginning of its hash (8 digits or more).
+        /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
         /// Why the model may be exported all the same: one line of at most 256 characters.
         #[arg(long, value_name = "TEXT")]
@@ -51,7 +52,7 @@ impl Model {
             Self::Release { job, out } => release(target, &job, &out).await,
             Self::Waive { job, reason } => {
                 target.open().await?.waive(&job, &reason).await?;
-                println!("the model of {job} may leave; its card says who decided so, and why");
+                println!("the model of {job} may be exported; its card states who allowed that, and why");
                 Ok(())
             }
         }
@@ -59,24 +60,24 @@ impl Model {
 }
 
 async fn export(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()> {
-    // Before the aggregator notes that it gave something out.
+    // Check this before the aggregator logs the export.
     check_folder_of(out)?;
     target.open().await?.model(job).await?.model(out).await?;
     println!("{}: the newest certified model of {job}", out.display());
     Ok(())
 }
 
-/// Whether a file can be put there.
+/// Checks that `file` is not a folder and that its parent exists.
 fn check_folder_of(file: &Path) -> anyhow::Result<()> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
     let is_there = folder.is_none_or(Path::is_dir);
-    ensure!(is_there, "{}: there is no such folder; make it first", file.display());
+    ensure!(is_there, "{}: there is no such folder; create it first", file.display());
     ensure!(!file.is_dir(), "{} is a folder: name a file in it", file.display());
     Ok(())
 }
 
 async fn release(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()> {
-    // Before the aggregator notes that it gave something out.
+    // Check this before the aggregator logs the export.
     check_free(out)?;
     target.open().await?.signed_release(job).await?.signed_release(out).await?;
     println_hint!("{}: the signed release of {job}; `simulate verify` checks it", out.display());

@@ -18,16 +18,16 @@ use tributary_wire::control::ProjectChange;
 use crate::output;
 use crate::target::TargetArgs;
 
-/// What `--new` prints.
+/// The template that `--new` prints.
 const EXAMPLE: &str = include_str!("../../../../deploy/config/project.toml");
 
-/// The last day in it, in whose place comes one that is half a year away.
+/// The template's end date, which is replaced by a date half a year ahead.
 const EXAMPLE_DAY: &str = "2027-06-30";
 
-/// Make projects and follow them.
+/// Create and manage projects.
 #[derive(Debug, Subcommand)]
 pub enum ProjectCommand {
-    /// Make a project, and ask its agencies to join. For operators.
+    /// Create a project, and ask its agencies to join. For operators.
     Create {
         /// The project, TOML; `--new` prints one to fill in.
         #[arg(value_name = "PROJECT.toml", required_unless_present = "new")]
@@ -38,15 +38,15 @@ pub enum ProjectCommand {
     },
     /// List your projects, a line each; operators and auditors see all.
     List {
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Show a project, its members, and what each agency says to it.
+    /// Show a project, its members and each agency's decision.
     Show {
-        /// Its name.
+        /// The project's name.
         project: String,
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
@@ -54,9 +54,9 @@ pub enum ProjectCommand {
     Add(Members),
     /// Remove members, who see nothing of the project from then on. Their open jobs and studies in it end. For operators.
     Remove(Members),
-    /// Close a project for good: its jobs and studies end. Members still see what it has found. For operators.
+    /// Close a project permanently, which ends its jobs and studies. Members can still see its results. For operators.
     Close {
-        /// Its name.
+        /// The project's name.
         project: String,
     },
 }
@@ -77,7 +77,7 @@ impl ProjectCommand {
             Self::Create { file: None, .. } => print!("{}", example()),
             Self::Create { file: Some(file), .. } => {
                 let text = tributary_files::read_text(&file).context("reading the project")?;
-                // All mistakes are named here: what comes back from elsewhere has room for one line.
+                // Validate locally so that all errors can be reported; a remote error holds only one line.
                 let asked = Asked { by: LOCAL.to_owned(), on: utc_day(unix_now()) };
                 let project = Project::from_toml(&text, &asked).map_err(|problem| {
                     let file = file.display();
@@ -86,14 +86,14 @@ impl ProjectCommand {
                 change(target, ProjectChange::Create(text)).await?;
                 let name = project.name;
                 println_hint!(
-                    "project {name} is made; `aggregator project show {name}` says who has joined"
+                    "project {name} is created; `aggregator project show {name}` lists who has joined"
                 );
             }
             Self::List { json } => {
                 let all = target.open().await?.projects().await?;
                 output::each(json, &all, |project| project.to_line() + "\n")?;
                 if all.is_empty() && !json {
-                    eprintln!("no project: an operator makes one, and adds its members");
+                    eprintln!("no projects: an operator can create one and add its members");
                 }
             }
             Self::Show { project, json } => {

@@ -1,5 +1,4 @@
-//! Who makes a call: a member, by its certificate, or somebody on the aggregator's own machine, by the account that the
-//! system knows.
+//! Identifies the caller of the control API: a member by its certificate, or a local user by the system account.
 
 use std::fmt;
 
@@ -10,18 +9,19 @@ use tributary_transport::{Member, Role, require_member};
 
 use crate::view::LOCAL;
 
-/// Metadata in which a command says whose it is.
+/// The gRPC metadata key in which a local command states its account.
 const ACCOUNT: &str = "account-bin";
 
-/// Longest name of an account with whom has logged in, characters.
+/// Maximum length in characters of an account name, including the login user.
 const MOST: usize = 200;
 
-/// In the extensions of requests that came by [`crate::api::local`] and in no others: the account.
+/// The caller's account. This extension is present only in requests that arrived through [`crate::api::local`].
 #[derive(Debug, Clone)]
 pub struct LocalAccount(String);
 
 impl LocalAccount {
-    /// What a command says, which could write the record itself. The service may not see other processes, nor their users.
+    /// Reads the account that a command claims. The claim is trusted because a local command could write the audit log
+    /// itself, and the service may be unable to see other processes and their users.
     pub fn of(request: &Request<()>) -> Self {
         let said = request.metadata().get_bin(ACCOUNT).and_then(|said| said.to_bytes().ok());
         let said =
@@ -32,12 +32,12 @@ impl LocalAccount {
     }
 }
 
-/// Says in requests whose command this is, on the aggregator's own machine. Elsewhere the certificate does.
+/// An interceptor that adds the account name to local requests. Remote callers are identified by their certificates.
 #[derive(Debug, Clone, Default)]
 pub struct Named(Option<MetadataValue<Binary>>);
 
 impl Named {
-    /// By the account that the system knows.
+    /// Creates an interceptor with the current system account.
     pub fn here() -> Self {
         Self(Some(MetadataValue::from_bytes(tributary_process::operator().as_bytes())))
     }
@@ -52,17 +52,17 @@ impl Interceptor for Named {
     }
 }
 
-/// Whoever calls.
+/// The caller of a control API method.
 #[derive(Debug, Clone)]
 pub enum Caller {
-    /// Somebody on this machine who can read the aggregator's data directory, and so may do everything.
+    /// A local user who can read the data directory, and therefore may do everything.
     Local(LocalAccount),
-    /// A member, from elsewhere. The gate in front has decided that it may make this call.
+    /// A remote member. The authorisation layer has already allowed this call.
     Member(Member),
 }
 
 impl Caller {
-    /// Who makes a request.
+    /// Identifies the caller of a request.
     ///
     /// # Errors
     /// As [`require_member`].
@@ -77,7 +77,7 @@ impl Caller {
         }
     }
 
-    /// The member, if it is one.
+    /// Returns the member, or `None` for a local caller.
     pub fn member(&self) -> Option<&Member> {
         match self {
             Self::Local(_) => None,
@@ -85,18 +85,19 @@ impl Caller {
         }
     }
 
-    /// Whose jobs alone they may end and arrange; none for who may do so with any.
+    /// Returns the member if the caller may cancel and rearrange only their own jobs, and `None` if there is no
+    /// restriction.
     pub fn own_only(&self) -> Option<&Member> {
         self.member().and_then(own_only)
     }
 
-    /// Under which name jobs and studies are kept.
+    /// Returns the submitter name that is stored with the caller's jobs and studies.
     pub fn submitter(&self) -> String {
         self.member().map_or_else(|| LOCAL.to_owned(), Member::to_string)
     }
 }
 
-/// As the aggregator's own record names them.
+/// Formats the caller's name for the audit log.
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -106,7 +107,7 @@ impl fmt::Display for Caller {
     }
 }
 
-/// Whoever runs the service may end and arrange any job, a researcher own ones.
+/// Returns `member` if they may cancel and rearrange only their own jobs, and `None` for an operator.
 pub fn own_only(member: &Member) -> Option<&Member> {
     match member {
         Member::Person(Role::Operator, _) => None,

@@ -1,5 +1,5 @@
-//! The gRPC service for people: those with a role, whom the gate in front lets make some calls, and those on this machine
-//! ([`crate::api::local`]), who may make all. Here are the rules that depend on what is asked for.
+//! The gRPC control service. The authorisation layer limits remote users to the calls of their role, and local users
+//! ([`crate::api::local`]) may make all calls. This module adds the rules that depend on a request's content.
 
 use std::fmt::Display;
 use std::pin::Pin;
@@ -40,42 +40,42 @@ use crate::{catalogue, notifications, projects, studies, submission};
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// What a call ends with.
+/// The result of a gRPC call.
 type Reply<T> = Result<Response<T>, Status>;
 
-/// What people do at the aggregator.
+/// The implementation of the control API.
 #[derive(Clone)]
 pub struct ControlService {
     /// The data directory.
     pub dir: DataDir,
     /// The state.
     pub store: Store,
-    /// What links into the portal begin with, if there is one.
+    /// The portal's base URL, if a portal is configured.
     pub portal: Option<String>,
-    /// Signs the aggregator's audit record.
+    /// The key that signs the audit log.
     pub identity: Arc<Identity>,
     /// Whether a service runs that carries out jobs.
     pub served: Served,
 }
 
-/// Whether somebody carries out what is asked for.
+/// The location of the service that runs submitted jobs.
 #[derive(Clone)]
 pub enum Served {
-    /// The service in this process, which hears of it at once.
+    /// The service runs in this process and is woken immediately.
     Here {
-        /// Whom it lets in.
+        /// The certificates and members that the service accepts.
         trust: Arc<Trust>,
         /// Tells the hub that a job was submitted, or access requested.
         submitted: Arc<Notify>,
     },
-    /// One in another process, which looks for it.
+    /// The service runs in another process, which polls the store.
     Elsewhere,
-    /// Nobody until `aggregator serve` runs.
+    /// No service is running until `aggregator serve` starts one.
     NotYet,
 }
 
 impl ControlService {
-    /// For a command that opens the state by itself, beside a service or without one.
+    /// Creates the control service for a command that opens the state directly, whether or not a daemon is running.
     pub async fn beside(dir: &DataDir) -> anyhow::Result<Self> {
         let config = dir.config()?;
         Ok(Self {
@@ -128,7 +128,7 @@ impl Control for ControlService {
         }
         let mut done = submission::submit(&self.store, &spec, from_job, &submitter, &actor).await?;
         self.served.look();
-        // It is queued, whatever can be said about it.
+        // The job is queued already, so a failure to describe its status is ignored.
         done.notes.extend(match self.served {
             Served::NotYet => {
                 vec!["note: the job waits until the service runs (`aggregator serve`)".to_owned()]
@@ -184,13 +184,13 @@ impl Control for ControlService {
     ) -> Reply<v1::IssueTokenReply> {
         let (caller, ask): (_, IssueToken) = read(request)?;
         if matches!(ask.member, Member::Person(Role::Operator, _)) && caller.member().is_some() {
-            // Else one stolen certificate would make itself at home for good.
+            // Otherwise one stolen operator certificate could be turned into permanent access.
             return Err(Status::permission_denied(
                 "operators can be created on the aggregator's own machine only: run `aggregator role \
                  token` there",
             ));
         }
-        // As it is now, which the service may not have seen yet.
+        // Reload the authorities, because the service may not have noticed a rotation yet.
         let authorities = Authorities::load(&self.dir).map_err(unusable)?;
         let authority = authorities.serving().fingerprint();
         let actor = self.actor(&caller);
@@ -205,11 +205,11 @@ impl Control for ControlService {
     async fn revoke(&self, request: Request<v1::RevokeRequest>) -> Reply<v1::RevokeReply> {
         let (caller, what): (_, Revoke) = read(request)?;
         let revoked = admission::revoke(&self.store, &what, &self.actor(&caller)).await?;
-        tracing::info!(%caller, "a revocation");
+        tracing::info!(%caller, "a member or certificate was revoked");
         if let Served::Here { trust, .. } = &self.served {
             trust.refresh(&self.store).await;
         }
-        // Agencies hear of it at once.
+        // Notify the agencies immediately.
         self.served.look();
         Ok(Response::new(revoked.into()))
     }
@@ -220,7 +220,7 @@ impl Control for ControlService {
     ) -> Reply<v1::OpenPortalReply> {
         let caller = Caller::of(&request)?;
         let member = caller.member().ok_or_else(|| {
-            Status::failed_precondition("`aggregator role link` makes links on this machine")
+            Status::failed_precondition("`aggregator role link` creates links on this machine")
         })?;
         let (address, actor) = (self.portal.as_deref(), self.actor(&caller));
         let link = links::make(&self.store, address, member, links::AT_ONCE, &actor).await?;
@@ -275,8 +275,8 @@ impl Control for ControlService {
             && !job.spec().map_err(OperationError::from)?.is_question()
         {
             let problem = format!(
-                "job {} trains a model: its evidence is for an operator or an auditor, so that who checks is not who \
-                 wrote the job. A researcher gets that of questions",
+                "job {} trains a model: its evidence is for an operator or an auditor, so that a job's author is not \
+                 its verifier. Researchers get the evidence of queries",
                 job.id
             );
             return Err(Status::permission_denied(problem));
@@ -313,7 +313,7 @@ impl Control for ControlService {
             submission::request_study(&self.store, &ask.study_toml, &submitter, &actor).await?;
         self.served.look();
         if matches!(self.served, Served::NotYet) {
-            let note = "note: agencies hear of it when the service runs (`aggregator serve`)";
+            let note = "note: agencies receive the study when the service runs (`aggregator serve`)";
             done.notes.push(note.to_owned());
         }
         let notes = done.notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
@@ -394,7 +394,7 @@ impl ControlService {
         Ok(noted.map_err(OperationError::from)?)
     }
 
-    /// A job whose results somebody may have.
+    /// Returns the caller and the requested job, after checking that the caller may access its results.
     async fn job_for(
         &self,
         request: Request<v1::JobRequest>,
@@ -433,16 +433,16 @@ fn malformed(error: impl Display) -> Status {
     Status::invalid_argument(error.to_string())
 }
 
-/// Who calls, and what they ask for.
+/// Identifies the caller and parses the request.
 fn read<M, T: TryFrom<M, Error: Display>>(request: Request<M>) -> Result<(Caller, T), Status> {
     Ok((Caller::of(&request)?, T::try_from(request.into_inner()).map_err(malformed)?))
 }
 
 /// Replaces the store's own message, which has the object's path and is longer than a client shows.
 const LOST_OBJECT: &str =
-    "a stored object of this job is lost: an operator runs `aggregator store check`";
+    "a stored object of this job is lost: ask an operator to run `aggregator store check`";
 
-/// Why files are not handed out.
+/// Converts an export failure into a gRPC status.
 fn stays(error: anyhow::Error) -> Status {
     if let Some(tributary_store::StoreError::BadObject { .. }) = error.downcast_ref() {
         tracing::error!("an export failed: {error:#}");
@@ -459,7 +459,7 @@ fn job_report(status: &JobStatus) -> Result<serde_json::Value, Status> {
     status.to_wire().map_err(|e| Status::internal(e.to_string()))
 }
 
-/// Each as JSON in a message of its own.
+/// Streams each item as JSON in a separate message.
 fn reports<M: Send + 'static>(
     all: &[impl Serialize],
     report: fn(String) -> M,
@@ -471,16 +471,16 @@ fn answers<T: Send + 'static>(all: Vec<T>) -> Response<Answers<T>> {
     Response::new(Box::pin(tokio_stream::iter(all).map(Ok)))
 }
 
-/// Files as fast as the line takes them.
+/// Streams files in chunks, at the pace of the connection.
 fn pieces(files: FileSender) -> Response<Answers<v1::FileChunk>> {
     let send = |piece: anyhow::Result<FileChunk>| -> Result<v1::FileChunk, Status> {
         piece.map(v1::FileChunk::from).map_err(|error| {
-            tracing::error!("files on their way to a person: {error:#}");
+            tracing::error!("a download failed: {error:#}");
             match error.downcast_ref() {
                 Some(tributary_store::StoreError::BadObject { .. }) => {
                     Status::data_loss(LOST_OBJECT)
                 }
-                _ => Status::unavailable("the aggregator cannot read on; try again later"),
+                _ => Status::unavailable("the aggregator cannot read the remaining data; try again later"),
             }
         })
     };

@@ -1,8 +1,8 @@
-//! The way in for commands on the aggregator's own machine: the service for people, by a socket in the data directory. Where
-//! no service runs, or none that has the socket, a command opens the same service in its own process.
+//! Local access to the control service through a Unix socket in the data directory. If no running service has the
+//! socket, a command starts the control service in its own process.
 //!
-//! It is for the account of the service and for root alone, who can read the keys beside it and may do everything. Must not
-//! know what is called.
+//! Only root and the service's account may connect. They can read the keys anyway, so they may do everything. This
+//! module must stay independent of the individual calls.
 
 use hyper_util::rt::TokioIo;
 use tokio::io::DuplexStream;
@@ -15,10 +15,10 @@ use crate::api::caller::LocalAccount;
 use crate::api::control::ControlService;
 use crate::data_dir::DataDir;
 
-/// Bytes that wait between a command and the service in its own process.
+/// Buffer size in bytes of the pipe between a command and its in-process service.
 const PIPE: usize = 1 << 20;
 
-/// The service in this process alone.
+/// Starts a control service in this process and connects to it.
 ///
 /// # Errors
 /// If the state cannot be opened.
@@ -37,7 +37,7 @@ pub async fn within(dir: &DataDir) -> anyhow::Result<Channel> {
     Ok(endpoint().connect_with_connector(connect).await?)
 }
 
-/// Notes whose command it is.
+/// Adds the caller's account to the request's extensions.
 #[expect(clippy::unnecessary_wraps, reason = "an interceptor may refuse")]
 fn named(mut request: Request<()>) -> Result<Request<()>, Status> {
     let account = LocalAccount::of(&request);
@@ -46,7 +46,7 @@ fn named(mut request: Request<()>) -> Result<Request<()>, Status> {
 }
 
 fn endpoint() -> Endpoint {
-    // Nobody resolves it.
+    // This host name is never resolved.
     Endpoint::from_static("http://local")
 }
 
@@ -71,10 +71,11 @@ mod socket {
     pub struct Listening(UnixListener);
 
     impl Listening {
-        /// Opens it. Only the service that holds the data directory's lock may do so: what lies there is of one that is gone.
+        /// Binds the socket. Only the holder of the data directory's lock may call this, so an existing socket file is
+        /// stale.
         ///
         /// # Errors
-        /// If the system has no place for it, as where the directory's path is very long.
+        /// If the socket cannot be created, for example because its path is too long.
         pub fn begin(dir: &DataDir) -> std::io::Result<Self> {
             let path = path(dir);
             tributary_files::if_there(std::fs::remove_file(&path))?;
@@ -92,19 +93,19 @@ mod socket {
                 match user.filter(|user| [0, own].contains(user)) {
                     Some(_) => named(request),
                     None => Err(Status::permission_denied(
-                        "commands on this machine are for root and the account of the service: use `sudo`",
+                        "commands on this machine require root or the service account: use `sudo`",
                     )),
                 }
             });
             let incoming = UnixListenerStream::new(self.0);
             let serving = Server::builder().add_service(service).serve_with_incoming(incoming);
             if let Err(error) = serving.await {
-                tracing::warn!(%error, "commands on this machine open the state themselves from now on");
+                tracing::warn!(%error, "commands on this machine open the state directly from now on");
             }
         }
     }
 
-    /// The running service; `None` where there is none, or none with a socket.
+    /// Connects to the running service. Returns `None` if no service listens on the socket.
     pub async fn reach(dir: &DataDir) -> Option<Channel> {
         let path = path(dir);
         let connect = service_fn(move |_| {

@@ -1,14 +1,14 @@
-//! A dataset in Croissant 1.1, the vocabulary in which machine learning describes data, as JSON-LD.
+//! Describes a dataset as JSON-LD in Croissant 1.1, the metadata format for machine learning datasets.
 //!
-//! Its file has an address that nobody can open, since the records stay at the agency. So the dataset is a live one,
-//! which needs no hash of its bytes.
+//! The file's URL cannot be opened, because the records stay at the agency. The dataset is therefore marked as live,
+//! which needs no content hash.
 
 use serde_json::{Map, Value, json};
 use tributary_job::catalogue::{ColumnCard, DatasetCard};
 
 use super::Entry;
 
-/// Words of the vocabulary that stand for themselves.
+/// Terms that the JSON-LD context maps to the same name in the `cr:` namespace.
 const WORDS: [&str; 29] = [
     "arrayShape",
     "citeAs",
@@ -41,7 +41,7 @@ const WORDS: [&str; 29] = [
     "transform",
 ];
 
-/// One dataset.
+/// Returns the Croissant description of a dataset.
 pub fn dataset(entry: &Entry, card: &DatasetCard) -> Value {
     let (agency, name, facts) = (entry.report.agency.as_str(), entry.name(), &card.facts);
     let address = format!("node://{name}");
@@ -72,7 +72,7 @@ pub fn dataset(entry: &Entry, card: &DatasetCard) -> Value {
             "name": "table",
             "description": table,
             "contentUrl": address,
-            // Whatever the agency keeps them in, jobs see a table.
+            // Jobs see a table, regardless of the agency's storage format.
             "encodingFormat": "text/csv",
         }]),
     );
@@ -122,7 +122,7 @@ fn field(name: &str, column: &ColumnCard) -> Value {
     })
 }
 
-/// A name as a part of an identifier. Programs that read Croissant trip over `%20`.
+/// Escapes a name for use in an identifier. Croissant readers fail on percent-encoding such as `%20`.
 fn escaped(name: &str) -> String {
     let byte = |byte: u8| match byte {
         b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'.' | b'_' => {

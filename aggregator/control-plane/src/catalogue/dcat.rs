@@ -1,15 +1,14 @@
 //! The catalogue in DCAT-US 3.0, the vocabulary in which agencies of the United States list their data, as JSON.
 //!
-//! Each dataset of an agency is a `Dataset` of its own. What cannot be had without asking stands with its
-//! `Distribution`, in the words of the National Archives. Datasets without a card have no contact, which is mandatory:
-//! they are left out.
+//! Each dataset of an agency is a `Dataset` of its own. Access restrictions are part of its `Distribution`, in the
+//! National Archives' vocabulary. Datasets without a card have no contact, which is mandatory: they are left out.
 
 use serde_json::{Value, json};
 use tributary_job::catalogue::DatasetCard;
 
 use super::Entry;
 
-/// How the National Archives call what some may have and others not.
+/// The National Archives' term for partly restricted material.
 const PARTLY: &str = "Restricted - Partly";
 
 const ACCESS: &str = "The records stay at the agency. Jobs over them run there if the agency allows them, and only \
@@ -27,7 +26,7 @@ pub fn catalog(entries: &[Entry], service: &str) -> Value {
     })
 }
 
-/// One dataset.
+/// Returns the DCAT-US description of a dataset.
 pub fn dataset(entry: &Entry, card: &DatasetCard, service: &str) -> Value {
     let (agency, name, facts) = (entry.report.agency.as_str(), entry.name(), &card.facts);
     let contact = json!({

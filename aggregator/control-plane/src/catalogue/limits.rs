@@ -19,14 +19,14 @@ pub(super) struct VisibleLimits {
     unseen_projects: Vec<Project>,
 }
 
-/// What a node has sent, reduced to the valid fields that this software knows; `None` if nothing is left.
+/// Reduces a node's published limits to the valid, known fields; `None` if none remain.
 pub fn normalise(json: &[u8]) -> Option<String> {
     let limits = Limits::by_dataset(json);
     serde_json::to_string(&limits).ok().filter(|_| !limits.is_empty())
 }
 
 impl VisibleLimits {
-    /// Limits are for people with a role, also where the catalogue is public.
+    /// Only users with a role see limits, even if the catalogue is public.
     pub(super) async fn read(view: &View) -> Result<Self, StoreError> {
         if view.is_anonymous() {
             return Ok(Self::default());
@@ -34,7 +34,7 @@ impl VisibleLimits {
         let parse =
             |(agency, json): (String, String)| (agency, Limits::by_dataset(json.as_bytes()));
         let published = view.store().limits().await?.into_iter().map(parse).collect();
-        // Read after the limits, so that it has every project that has spent some of them.
+        // Read the projects after the limits, so that every project that has spent budget is included.
         Ok(Self { published, unseen_projects: view.unseen_projects().await? })
     }
 
@@ -90,7 +90,7 @@ pub fn in_words(limits: &Limits) -> Vec<(&'static str, String)> {
     lines
 }
 
-/// The limits that most jobs meet first, in one line.
+/// Summarises the most commonly reached limits in one line.
 pub fn summary(limits: &Limits) -> String {
     if !limits.allows_dataset {
         return "the policy allows no job on this dataset".to_owned();

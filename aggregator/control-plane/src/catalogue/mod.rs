@@ -1,7 +1,7 @@
-//! The catalogue: which datasets agencies have on offer, and what they publish about them.
+//! The catalogue of the datasets that agencies offer, with their dataset cards.
 //!
-//! The same for the command line beside the service and for calls from elsewhere. A card counts only with its agency's
-//! signature. Decides nothing about who may use what.
+//! Local and remote calls share this code. A card is valid only with its agency's signature. This module does not
+//! decide who may use a dataset.
 
 pub mod croissant;
 pub mod dcat;
@@ -23,24 +23,24 @@ use self::limits::VisibleLimits;
 use crate::error::OperationError;
 use crate::view::View;
 
-/// Searches at a time. Each reads every card, and rounds that run meanwhile need the machine, too.
+/// Limits concurrent searches. Each reads every card, and must leave processor time for running rounds.
 static SEARCHES: Semaphore = Semaphore::const_new(2);
 
 /// A dataset that an agency has on offer.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Entry {
-    /// As it is sent.
+    /// The entry in its wire form.
     pub report: CatalogueEntry,
-    /// Its card, if there is one that holds.
+    /// The dataset card, if the entry has a valid one.
     pub card: Option<DatasetCard>,
 }
 
-/// What somebody wants of the catalogue, the best first.
+/// Returns the entries that match a search, best first.
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for a dataset that is not on offer.
 pub async fn find(view: &View, wanted: &Wanted) -> Result<Vec<Entry>, OperationError> {
-    // Nobody closes it: an error cannot be.
+    // The semaphore is never closed, so this cannot fail.
     let _turn = SEARCHES.acquire().await;
     let mut all = view.offered().await?;
     let entry = entry_reader(view).await?;
@@ -59,7 +59,7 @@ pub async fn find(view: &View, wanted: &Wanted) -> Result<Vec<Entry>, OperationE
             let entries: Vec<Entry> = all.into_iter().filter_map(entry).collect();
             if entries.is_empty() {
                 return Err(OperationError::Unknown(format!(
-                    "{agency} has no dataset {dataset} on offer; `aggregator catalogue search` shows what there is"
+                    "{agency} does not offer a dataset {dataset}; `aggregator catalogue search` lists the available datasets"
                 )));
             }
             Ok(entries)
@@ -67,7 +67,7 @@ pub async fn find(view: &View, wanted: &Wanted) -> Result<Vec<Entry>, OperationE
     }
 }
 
-/// All datasets that somebody sees. Every card's signature is checked, so a page asks once.
+/// Returns all visible datasets. This verifies every card's signature, so call it only once per page.
 ///
 /// # Errors
 /// From the store.
@@ -110,7 +110,7 @@ fn entry(offered: Offered, away: bool, limits: &VisibleLimits) -> Option<Entry> 
 }
 
 impl Entry {
-    /// Reads the card of an entry; `None` if it is not valid.
+    /// Verifies and parses an entry's card. `card` is `None` if it is invalid.
     pub fn read(report: CatalogueEntry) -> Self {
         let (agency, dataset) = (report.agency.as_str(), report.dataset.as_str());
         let key = VerifyingKey(report.signing_key);
@@ -130,7 +130,7 @@ impl Entry {
         format!("{}/{}", self.report.agency, self.report.dataset)
     }
 
-    /// Everything about it as JSON, with what is needed to check it.
+    /// Returns the entry as JSON, with the key and signature that verify it.
     pub fn to_json(&self) -> Value {
         let signature = self.report.card.as_ref().filter(|_| self.card.is_some());
         json!({
@@ -144,7 +144,7 @@ impl Entry {
         })
     }
 
-    /// Whether it can be an answer to this.
+    /// Whether the entry is a possible result of this search.
     pub fn answers(&self, wanted: &Wanted) -> bool {
         match wanted {
             Wanted::Words(_) => true,
@@ -154,16 +154,16 @@ impl Entry {
         }
     }
 
-    /// Whether there is a card that does not hold.
+    /// Whether the entry has a card that fails verification.
     pub fn is_forged(&self) -> bool {
         self.card.is_none() && self.report.card.is_some()
     }
 }
 
-/// A card, if it is signed with the agency's key and about this dataset (agency and name).
+/// Parses a card, after verifying the agency's signature, and checks that it describes this dataset.
 ///
 /// # Errors
-/// What is wrong. The words may repeat what the card holds.
+/// With a description of the problem, which may quote the untrusted card.
 pub fn check(
     (agency, dataset): (&str, &str),
     key: &VerifyingKey,

@@ -1,4 +1,4 @@
-//! The catalogue over made-up cards: what is found, what is shown, and what other catalogues get.
+//! Tests of catalogue search, display and export with sample cards.
 
 use serde_json::Value;
 use tributary_secagg::Identity;
@@ -73,7 +73,7 @@ fn people_see_agencies_terms_and_columns_and_nothing_that_is_hidden() {
     ] {
         assert!(shown.contains(line), "{line}{shown}");
     }
-    // Nobody's table goes by the title of somebody else's.
+    // One agency's dataset is never shown under another agency's title.
     let other = CARD.replace("Departures of 2013", "Flights of Virginia");
     let differ = [entry("cdc", "flights", Some(CARD)), entry("va", "flights", Some(&other))];
     let shown = tributary_render::in_lines(&text::list(&differ, "", &[]));
@@ -84,7 +84,7 @@ fn people_see_agencies_terms_and_columns_and_nothing_that_is_hidden() {
     ] {
         assert!(shown.contains(line), "{line}{shown}");
     }
-    assert!(text::nothing(" ").contains("on offer yet") && text::nothing("a").contains("Fewer"));
+    assert!(text::nothing(" ").contains("offers a dataset yet") && text::nothing("a").contains("fewer words"));
     let shown = text::card(&both[0]).to_string();
     for line in [
         "cdc/flights: Departures of 2013\n",
@@ -159,7 +159,7 @@ async fn everybody_finds_what_is_on_offer_and_nobody_else_s() {
     let unknown =
         find(&View::whole(&store), &Wanted::dataset("va/toys").unwrap()).await.unwrap_err();
     assert!(
-        matches!(&unknown, OperationError::Unknown(text) if text.contains("va has no dataset"))
+        matches!(&unknown, OperationError::Unknown(text) if text.contains("va does not offer a dataset"))
     );
 }
 

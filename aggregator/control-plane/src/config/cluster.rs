@@ -9,15 +9,16 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterConfig {
-    /// Where the other processes reach this one, as `host:port`; it is its name, too. Agencies need not reach it.
+    /// The `host:port` at which the other processes reach this one. It also names the process. Agencies need no access
+    /// to it.
     pub address: String,
-    /// Where it listens for them, if that is not `address` itself.
+    /// The address on which the process listens for the others, if it differs from `address`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listen: Option<SocketAddr>,
 }
 
 impl ClusterConfig {
-    /// What is wrong, in words.
+    /// Validates the section. `has_server` states whether PostgreSQL is configured.
     pub(super) fn check(&self, has_server: bool) -> Result<(), String> {
         if !has_server {
             return Err(
@@ -33,7 +34,7 @@ impl ClusterConfig {
             || port.parse().unwrap_or(0_u16) == 0
         {
             return Err(format!(
-                "[cluster] address: {:?} is no address under which others reach this process, such as \"10.1.0.11:7444\"",
+                "[cluster] address: {:?} is not an address at which other processes can reach this one, such as \"10.1.0.11:7444\"",
                 self.address
             ));
         }

@@ -12,17 +12,17 @@ use serde::{Deserialize, Serialize};
 #[serde(try_from = "String", into = "String")]
 pub struct Lifetime(Duration);
 
-/// The shortest: below it a member cannot renew in time.
+/// Minimum lifetime. With a shorter one, a member could not renew in time.
 const LEAST: Duration = Duration::from_secs(10);
-/// The longest: what public authorities allowed for years.
+/// Maximum lifetime, which public certificate authorities allowed for many years.
 const MOST: Duration = Duration::from_secs(825 * 24 * 3600);
 
 impl Lifetime {
-    /// 30 days: a node that was off for a week still renews in time, and a stolen certificate that
-    /// nobody notices is worth something for a month at most.
+    /// 30 days. A node that was offline for a week can still renew, and an undetected stolen certificate is usable for
+    /// at most a month.
     pub const DEFAULT: Self = Self(Duration::from_secs(30 * 24 * 3600));
 
-    /// The time.
+    /// Returns the lifetime as a duration.
     pub fn duration(self) -> Duration {
         self.0
     }
@@ -33,7 +33,7 @@ impl FromStr for Lifetime {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let error = || {
-            format!("{text:?} is not a lifetime: between 10s and 825d, as in \"36h\" or \"30d\"")
+            format!("{text:?} is not a lifetime: use a value between 10s and 825d, as in \"36h\" or \"30d\"")
         };
         let unit = text.chars().last().ok_or_else(error)?;
         let factor = match unit {

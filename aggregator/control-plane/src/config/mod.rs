@@ -39,7 +39,7 @@ pub const FILE: &str = "aggregator.toml";
 pub struct Config {
     /// The one address that nodes connect to.
     pub listen: SocketAddr,
-    /// DNS names and addresses under which nodes reach it; they are in its certificate.
+    /// DNS names and IP addresses at which nodes reach the service. They are listed in its certificate.
     pub hosts: Vec<String>,
     /// Log lines as JSON.
     #[serde(default)]
@@ -50,39 +50,41 @@ pub struct Config {
     /// Address of the listener for metrics and health; there is none if it is left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
-    /// How long a certificate is valid: of members, who renew theirs after two thirds of it, and of
-    /// this service. From `"10s"` to `"825d"`, for certificates that are issued after the restart. A node may be off for a
-    /// third of it.
+    /// Validity of the members' and the service's certificates, from `"10s"` to `"825d"`. It applies to certificates
+    /// issued after the next restart. Members renew after two thirds of this time, so a node may be offline for a third
+    /// of it.
     #[serde(default = "default_lifetime")]
     pub certificate_lifetime: Lifetime,
-    /// Where the state is kept; in `aggregator.db` if it is left out.
+    /// The location of the state. Default: `aggregator.db` in the data directory.
     #[serde(default, skip_serializing_if = "StoreConfig::is_default")]
     pub store: StoreConfig,
-    /// For one of several processes on one PostgreSQL; it is the only one if this is left out.
+    /// Settings for running several processes on one PostgreSQL database. Omit them for a single process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterConfig>,
-    /// How much of the machine jobs may use.
+    /// Resource limits for jobs.
     #[serde(default)]
     pub capacity: CapacityConfig,
-    /// How long each wait may take.
+    /// Protocol and shutdown timeouts.
     #[serde(default)]
     pub timeouts: TimeoutConfig,
-    /// How long something has to last before it is news.
+    /// Delays before a waiting job or a disconnected agency causes a notification.
     #[serde(default, skip_serializing_if = "NoticesConfig::is_default")]
     pub notices: NoticesConfig,
-    /// Who is told what happens here, or gets a copy of the aggregator's own record.
+    /// Targets that receive notifications or a copy of the audit log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub follow: Vec<FollowConfig>,
-    /// The mail server by which people hear of their own studies and jobs; without it they only have their list.
+    /// The mail server for notifying users about their own studies and jobs. Without it, users can only list their
+    /// notifications.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mail: Option<MailerConfig>,
     /// Agencies whose certificates come from an authority of their own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pki: Vec<PkiConfig>,
-    /// Web pages for people with a role; there are none if it is left out.
+    /// The portal, the web interface for users with a role. It is disabled if this is omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub portal: Option<PortalConfig>,
-    /// Sign-in by the organisation's OpenID Connect provider; left out, people come in by tokens and links alone.
+    /// Sign-in through the organisation's OpenID Connect provider. Without it, users sign in only with tokens and
+    /// links.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sign_in: Option<SignInConfig>,
 }
@@ -91,7 +93,7 @@ pub struct Config {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PkiConfig {
-    /// The one agency that it speaks for.
+    /// The only agency for which this authority may issue certificates.
     pub agency: String,
     /// Certificate of the authority, PEM.
     pub authority: PathBuf,
@@ -103,29 +105,29 @@ pub struct PkiConfig {
     pub crl: Option<PathBuf>,
 }
 
-/// How much of the machine jobs may use.
+/// Resource limits for jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct CapacityConfig {
-    /// Jobs that train at a time; 16 if it is left out. Questions do not count.
+    /// Maximum number of concurrent training jobs. Default: 16. Queries do not count.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jobs: Option<NonZeroUsize>,
-    /// Memory for all jobs that train, MiB; three quarters of what the machine or the container has if it is left out. A
-    /// job waits until its estimate fits beside the others; alone it always begins.
+    /// Memory for all training jobs, in MiB. Default: three quarters of the machine's or container's memory. A job
+    /// waits until its estimate fits beside the running jobs, and always starts if it is the only one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_mib: Option<NonZeroU64>,
-    /// Threads that unmask and hash; as many as there are cores if it is left out.
+    /// Threads for unmasking and hashing. Default: the number of cores.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub threads: Option<NonZeroUsize>,
-    /// Nodes that upload at a time; 4 if it is left out. Each unfinished upload is kept in a scratch file;
-    /// one that stalls for a quarter of `step_seconds` lets another begin, so on bad links plan disk for three times as many.
-    /// Short vectors go at once, up to 4 MiB in all.
+    /// Number of nodes that upload concurrently. Default: 4. Each unfinished upload is kept in a scratch file. An
+    /// upload that stalls for a quarter of `step_seconds` lets another start, so on unreliable links plan disk space
+    /// for three times as many. Short vectors are uploaded without waiting, up to 4 MiB in total.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploads: Option<NonZeroUsize>,
 }
 
 impl CapacityConfig {
-    /// As the coordinator takes it.
+    /// Converts the settings to the coordinator's type.
     pub fn capacity(&self) -> Capacity {
         let cores = || std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         Capacity {
@@ -136,22 +138,22 @@ impl CapacityConfig {
     }
 }
 
-/// Waits, in seconds.
+/// Timeouts, in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TimeoutConfig {
-    /// For all agencies of a roster to accept a job.
+    /// Time for all agencies of a roster to accept a job.
     pub gather_seconds: u32,
-    /// For one step of the protocol without training.
+    /// Time for one step of the protocol without training.
     pub step_seconds: u32,
-    /// For a step in which nodes train, upload or fetch the sum. Each further chunk of an upload renews it, up to twenty times
-    /// for every `uploads` agencies, and so does a node that is still training, up to twenty times. Once a quorum has confirmed the new state, the others get as long again, at least
-    /// `step_seconds`.
+    /// Time for a step in which nodes train, upload or fetch the sum. Each new chunk of an upload restarts it, up to
+    /// twenty times for every `uploads` agencies. So does a node that is still training, up to twenty times. Once a
+    /// quorum has confirmed the new state, the other agencies get the same time again, and at least `step_seconds`.
     pub train_seconds: u32,
-    /// For enough agencies to come back.
+    /// Time for enough agencies to reconnect.
     pub rejoin_seconds: u32,
-    /// For the running attempt to come to its end when the service is asked to stop; 0 to stop at
-    /// once. Keep it below `TimeoutStopSec` of the service unit.
+    /// Time for the running attempt to finish at shutdown; 0 stops at once. Keep it below the service unit's
+    /// `TimeoutStopSec`.
     pub drain_seconds: u32,
 }
 
@@ -183,11 +185,11 @@ impl Config {
     /// Parses and checks the text.
     ///
     /// # Errors
-    /// What is wrong, in words.
+    /// With a description of the first invalid setting.
     pub fn parse(text: &str) -> Result<Self, String> {
         let config: Self = tributary_settings::parse(text).map_err(|e| e.to_string())?;
         if config.hosts.is_empty() {
-            return Err("hosts: at least one name or address under which nodes connect".into());
+            return Err("hosts: needs at least one host name or address that nodes connect to".into());
         }
         config.store.check()?;
         let mut agencies = BTreeSet::new();
@@ -199,7 +201,7 @@ impl Config {
             }
         }
         if config.metrics == Some(config.listen) {
-            return Err("metrics: another address than listen; agencies must not reach it".into());
+            return Err("metrics: must differ from listen; agencies must not reach it".into());
         }
         if let Some(portal) = &config.portal {
             portal.check(&config)?;
@@ -219,12 +221,12 @@ impl Config {
         let t = config.timeouts;
         let all = [t.gather_seconds, t.step_seconds, t.train_seconds, t.rejoin_seconds];
         if all.contains(&0) {
-            return Err("timeouts: each at least 1 second".into());
+            return Err("timeouts: each must be at least 1 second".into());
         }
         Ok(config)
     }
 
-    /// Where nodes, and people with a certificate, reach the service.
+    /// Returns the URL at which nodes and command-line users reach the service.
     pub fn address(&self) -> String {
         https(&self.hosts, self.listen.port())
     }
@@ -238,7 +240,7 @@ fn https(hosts: &[String], port: u16) -> String {
 }
 
 impl TimeoutConfig {
-    /// In the coordinator's unit.
+    /// Converts the timeouts to the coordinator's milliseconds.
     pub fn timeouts(&self) -> Timeouts {
         let millis = |seconds: u32| u64::from(seconds) * 1000;
         Timeouts {
@@ -262,17 +264,17 @@ mod tests {
         assert!(Config::parse(&extra).is_err());
         let slip = sample.replace("step_seconds", "step_secnds");
         let slip = Config::parse(&slip).unwrap_err();
-        let says = "timeouts.step_secnds: unknown field `step_secnds`, is `step_seconds` meant?";
+        let says = "timeouts.step_secnds: unknown field `step_secnds`, did you mean `step_seconds`?";
         assert_eq!(slip, says);
         let metrics = sample.replace("# metrics =", "metrics =");
         assert!(Config::parse(&metrics).unwrap().metrics.unwrap().ip().is_loopback());
         let same = metrics.replace("127.0.0.1:9443", "0.0.0.0:7443");
-        assert!(Config::parse(&same).unwrap_err().contains("another address"));
+        assert!(Config::parse(&same).unwrap_err().contains("must differ from listen"));
         assert!(Config::parse(&sample.replace("uploads = 4", "uploads = 0")).is_err());
         assert!(Config::parse(&sample.replace("step_seconds = 30", "step_seconds = 0")).is_err());
         let lifetime = sample.replace("\"30d\"", "\"30 days\"");
         assert!(Config::parse(&lifetime).unwrap_err().contains("36h"));
-        // What is in comments works, too.
+        // The commented-out settings are valid too.
         let pki: String =
             sample.lines().map(|l| format!("{}\n", l.trim_start_matches("#= "))).collect();
         assert_eq!(Config::parse(&pki).unwrap().pki.len(), 1);

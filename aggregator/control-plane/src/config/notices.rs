@@ -1,9 +1,9 @@
-//! `[notices]`: how long something has to last before it is news.
+//! The `[notices]` section: delays before a condition causes a notification.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The kinds of notices that the aggregator has.
+/// The kinds of notification that the aggregator sends.
 pub const NOTICE_KINDS: [&str; 14] = [
     "waits",
     "ended",
@@ -21,13 +21,13 @@ pub const NOTICE_KINDS: [&str; 14] = [
     "model-released",
 ];
 
-/// How long something has to last before the record has it, and the targets of `[[follow]]` hear of it.
+/// The time that a condition must last before it is written to the audit log and sent to the `[[follow]]` targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct NoticesConfig {
     /// Seconds that a job waits: in the queue, for agencies to accept it, or for enough of them to come back.
     pub waits_seconds: u32,
-    /// Seconds that an agency has no session.
+    /// Seconds that an agency is disconnected.
     pub away_seconds: u32,
 }
 
@@ -38,7 +38,7 @@ impl Default for NoticesConfig {
 }
 
 impl NoticesConfig {
-    /// Whether a file need not say it.
+    /// Whether all settings have their defaults, so that the section can be omitted.
     pub(super) fn is_default(&self) -> bool {
         *self == Self::default()
     }

@@ -12,7 +12,7 @@ use tributary_store::{
 use super::StoreConfig;
 use super::store::ObjectEncryption;
 
-/// Gives a variable of the environment.
+/// Looks up an environment variable.
 type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 impl StoreConfig {
@@ -39,7 +39,7 @@ impl StoreConfig {
             || [&self.objects_endpoint, &self.objects_region].iter().any(|set| set.is_some())
             || [&self.objects_credentials_file, &self.objects_ca].iter().any(|set| set.is_some());
         if has_role && self.objects_credentials_file.is_some() {
-            return Err("store: either objects_credentials_file or the settings of a role".into());
+            return Err("store: set either objects_credentials_file or the role settings, not both".into());
         }
         if self.objects_encryption == Some(ObjectEncryption::S3) && self.objects_kms_key.is_some() {
             return Err("store: objects_kms_key needs objects_encryption = \"aws:kms\"".into());
@@ -47,10 +47,10 @@ impl StoreConfig {
         match &self.objects {
             _ if self.names_bucket() => Ok(()),
             Some(place) if place.is_empty() || place.contains("://") => {
-                Err("store.objects: s3://BUCKET/PREFIX, or a folder".into())
+                Err("store.objects: must be s3://BUCKET/PREFIX, or a folder".into())
             }
             _ if for_bucket => {
-                Err("store: objects_* are for a bucket, and `objects` names none".into())
+                Err("store: the objects_* settings require a bucket in `objects`".into())
             }
             _ => Ok(()),
         }
@@ -216,7 +216,7 @@ mod tests {
     fn what_is_no_bucket_takes_no_settings_of_one() {
         let folder =
             StoreConfig { objects: Some("objects".into()), ..settings("objects_region = 'x'") };
-        assert!(folder.check().unwrap_err().contains("for a bucket"));
+        assert!(folder.check().unwrap_err().contains("require a bucket"));
         let other = StoreConfig { objects: Some("gs://b".into()), ..settings("") };
         assert!(other.check().unwrap_err().contains("s3://BUCKET"));
     }

@@ -1,4 +1,4 @@
-//! `[portal]`: where the web pages are, and how browsers reach them.
+//! The `[portal]` section: the portal's listener, certificate and public address.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,30 +9,30 @@ use tributary_daemon::web::check_site;
 
 use super::{Config, https};
 
-/// Web pages for people with a role. Paths are relative to the data directory.
+/// The portal, the web interface for users with a role. Paths are relative to the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PortalConfig {
-    /// Where browsers connect, or a proxy in front of the pages. Whatever can be reached from other machines needs
+    /// The address to which browsers or a reverse proxy connect. An address that other machines can reach requires
     /// `certificate` and `key`.
     pub listen: SocketAddr,
-    /// The pages' certificate, PEM, the one of the host first; read again when the file changes.
+    /// PEM file with the portal's certificate chain, host certificate first. It is reloaded when it changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<PathBuf>,
-    /// Its key, PEM.
+    /// PEM file with the certificate's private key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
-    /// What links begin with, as in `https://portal.example.gov`. Left out, it follows from `hosts` and `listen`; with a
-    /// proxy in front it has to be said.
+    /// The portal's public base URL, as in `https://portal.example.gov`. By default it is derived from `hosts` and
+    /// `listen`. It is required behind a proxy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
-    /// Whether everybody may look at the catalogue, without signing in.
+    /// Whether visitors may browse the catalogue without signing in.
     #[serde(default)]
     pub public_catalogue: bool,
 }
 
 impl PortalConfig {
-    /// What links begin with.
+    /// Returns the portal's public base URL.
     pub fn address(&self, hosts: &[String]) -> String {
         match &self.address {
             Some(address) => address.clone(),
@@ -41,11 +41,11 @@ impl PortalConfig {
         }
     }
 
-    /// Checks it against the rest of the file.
+    /// Validates the section against the rest of the configuration.
     pub(super) fn check(&self, config: &Config) -> Result<(), String> {
         let Self { listen, certificate, key, address, .. } = self;
         if *listen == config.listen || Some(*listen) == config.metrics {
-            return Err("portal.listen: an address of its own, not that of nodes or metrics".into());
+            return Err("portal.listen: must differ from the addresses for nodes and metrics".into());
         }
         let files = (certificate.is_some(), key.is_some());
         check_site(*listen, files, address.as_deref())
@@ -85,10 +85,10 @@ mod tests {
         for (portal, says) in [
             ("listen = \"0.0.0.0:8443\"", "a proxy in front"),
             ("listen = \"0.0.0.0:8443\"\nkey = \"k\"", "portal.certificate"),
-            ("listen = \"127.0.0.1:9443\"", "an address of its own"),
+            ("listen = \"127.0.0.1:9443\"", "must differ from the addresses"),
             (&format!("{own}certificate = \"c\""), "portal.key"),
-            (&format!("{own}address = \"http://portal.example.gov\""), "listens in"),
-            (&format!("{own}address = \"http://localhost.example.gov\""), "listens in"),
+            (&format!("{own}address = \"http://portal.example.gov\""), "eavesdropper"),
+            (&format!("{own}address = \"http://localhost.example.gov\""), "eavesdropper"),
             (&format!("{own}address = \"https://portal.example.gov/\""), "host alone"),
             (&format!("{own}address = \"portal.example.gov\""), "host alone"),
             (&format!("{own}address = \"javascript:alert(1)\""), "host alone"),

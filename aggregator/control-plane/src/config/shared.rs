@@ -42,7 +42,7 @@ const PER_MACHINE: [&str; 22] = [
 pub struct SharedSettings(BTreeMap<String, String>);
 
 impl SharedSettings {
-    /// Those of a configuration.
+    /// Computes the digests of a configuration's shared settings.
     ///
     /// # Errors
     /// If its object store cannot be used.
@@ -50,7 +50,8 @@ impl SharedSettings {
         let mut values = BTreeMap::<String, Vec<Value>>::new();
         let is_shared = |key: &str| !PER_MACHINE.contains(&key) && !key.ends_with("_file");
         let mut sections = serde_json::to_value(config)?;
-        // The section is left out while it has its defaults, and then only the key that differs is to be named.
+        // Serialisation omits this section while it has its defaults. Add it, so that a conflict names only the key
+        // that differs.
         if let Some(sections) = sections.as_object_mut() {
             sections.insert("notices".to_owned(), serde_json::to_value(config.notices)?);
         }
@@ -73,17 +74,18 @@ impl SharedSettings {
         Ok(Self(values.into_iter().map(digest).collect()))
     }
 
-    /// As the store keeps them.
+    /// Serialises the digests for the store.
     pub fn to_json(&self) -> String {
         Value::from_iter(self.0.clone()).to_string()
     }
 
-    /// Why the process with this name cannot join these, which are given by name and [`Self::to_json`].
+    /// Returns the reason, if any, why the process `name` cannot join `processes`, which are pairs of name and
+    /// [`Self::to_json`] output.
     pub fn conflict(&self, name: &str, processes: &[(String, String)]) -> Option<String> {
         processes.iter().filter(|(other, _)| other != name).find_map(|(other, json)| {
             let theirs: BTreeMap<String, String> = serde_json::from_str(json).ok()?;
             let differs = |key: &&str| match (self.0.get(*key), theirs.get(*key)) {
-                // Not every process needs web pages.
+                // Not every process has to serve the portal.
                 (None, _) | (_, None) if key.starts_with("portal.") => false,
                 (own, their) => own != their,
             };

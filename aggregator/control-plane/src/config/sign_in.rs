@@ -9,29 +9,30 @@ pub use tributary_daemon::sign_in::SignOutMethod;
 use tributary_daemon::sign_in::{ProviderSettings, is_email_key, list_or_words, names_person};
 use tributary_transport::Role;
 
-/// Longest life of a certificate that nobody at the provider can take back: a week.
+/// Maximum certificate lifetime: one week, because the provider cannot revoke these certificates.
 const MAX_HOURS: u32 = 168;
 
 /// Sign-in by the organisation's OpenID Connect provider; needs `[portal]`. Paths are relative to the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SignInConfig {
-    /// The provider, exactly as its tokens name it. A person is this and their subject: with another issuer everybody is
-    /// somebody new.
+    /// The provider's issuer URL, exactly as in its tokens. Users are identified by issuer and subject, so changing it
+    /// gives every user a new account.
     pub issuer: String,
-    /// The client ID of this aggregator there. Its redirect URI is the portal's address with `/sign-in/back`.
+    /// The client ID of this aggregator at the provider. Its redirect URI is the portal's address with `/sign-in/back`.
     pub client: String,
-    /// File with the client secret, for the service's user alone; read at each sign-in. A public client has none.
+    /// File with the client secret, readable only by the service's user. It is read at each sign-in. A public client
+    /// has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_file: Option<PathBuf>,
-    /// File with the client's private key, in place of a secret (`private_key_jwt`): PEM, RSA, P-256 or P-384, for the
-    /// service's user alone; read at each sign-in.
+    /// File with the client's private key, in place of a secret (`private_key_jwt`): PEM, RSA, P-256 or P-384, readable
+    /// only by the service's user. It is read at each sign-in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key_file: Option<PathBuf>,
     /// The `kid` under which the provider knows that key, if it has several.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key_id: Option<String>,
-    /// Authorities that are trusted for the provider beside the system's, PEM.
+    /// PEM file of certificate authorities to trust for the provider, in addition to the system's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
     /// Scopes to ask for besides `openid`.
@@ -45,39 +46,39 @@ pub struct SignInConfig {
     /// Claims that the ID token has to have, each with the accepted values, as in `{ hd = ["example.gov"] }`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub required_claims: BTreeMap<String, Vec<String>>,
-    /// The `prompt` of every sign-in: `login`, `select_account` or `consent`. Left out: `login` after a sign-out in the same
-    /// browser, and none otherwise.
+    /// The `prompt` of every sign-in: `login`, `select_account` or `consent`. Default: `login` after a sign-out in the
+    /// same browser, and none otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
     /// How signing out reaches a provider that has an `end_session_endpoint`.
     #[serde(default)]
     pub sign_out: SignOutMethod,
-    /// The claim that lists a person's groups; one within another as in `realm_access.roles`.
+    /// The claim that lists a user's groups. Use dots for a nested claim, as in `realm_access.roles`.
     #[serde(default = "default_groups")]
     pub groups: String,
-    /// The claim with a person's organisation, which data stewards see beside the claims `name` and `email`; one within
-    /// another as in `company.name`.
+    /// The claim with a person's organisation, which data stewards see beside the claims `name` and `email`. Use dots
+    /// for a nested claim, as in `company.name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub organisation_claim: Option<String>,
     /// Whether the provider's UserInfo endpoint is asked if the ID token lacks the groups, or an email address that
     /// `people` needs.
     #[serde(default = "default_userinfo")]
     pub userinfo: bool,
-    /// The role that each group gives: `operator`, `researcher` or `auditor`. A person without a role stays out.
+    /// The role that each group gives: `operator`, `researcher` or `auditor`. A person without a role cannot sign in.
     #[serde(default)]
     pub roles: BTreeMap<String, String>,
     /// Roles of single people, by an email address that the provider has verified or by their subject. A subject that
     /// contains `@` needs the prefix `sub:`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub people: BTreeMap<String, String>,
-    /// What the claim `amr` has to list for somebody to be an operator, such as `mfa`.
+    /// The authentication method, such as `mfa`, that the `amr` claim must list for a user to sign in as an operator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operators_need: Option<String>,
-    /// How long a certificate of `aggregator connect --portal` is valid, 1 to 168. A session in a browser lasts as long, and
-    /// eight hours at most.
+    /// Validity in hours of a certificate from `aggregator connect --portal`, 1 to 168. A browser session lasts equally
+    /// long, but at most eight hours.
     #[serde(default = "default_hours")]
     pub certificate_hours: u32,
-    /// Whom people ask who do not get in; everybody who reaches the pages can read it.
+    /// The contact shown to users who cannot sign in. Anyone who can reach the portal can read it.
     #[serde(default = "default_contact")]
     pub contact: String,
 }
@@ -103,7 +104,7 @@ fn default_contact() -> String {
 }
 
 impl SignInConfig {
-    /// The part that the client of the provider needs.
+    /// Returns the settings of the OpenID Connect client.
     pub(crate) fn provider(&self) -> ProviderSettings {
         ProviderSettings {
             issuer: self.issuer.clone(),
@@ -124,13 +125,13 @@ impl SignInConfig {
         }
     }
 
-    /// The roles that these groups give, the one that may do most first.
+    /// Returns the roles that these groups grant, most privileged first.
     pub fn roles_of(&self, groups: &[String]) -> Vec<Role> {
         let given: Vec<&String> = groups.iter().filter_map(|group| self.roles.get(group)).collect();
         Role::ALL.into_iter().filter(|role| given.iter().any(|one| *one == role.as_str())).collect()
     }
 
-    /// The roles of a person by their groups and by `people`, the one that may do most first. `email` is a verified address,
+    /// The roles of a person by their groups and by `people`, most privileged first. `email` is a verified address,
     /// or empty.
     pub fn roles_of_person(&self, subject: &str, email: &str, groups: &[String]) -> Vec<Role> {
         let is_assigned = |role: &Role| {
@@ -157,10 +158,10 @@ impl SignInConfig {
         i64::from(self.certificate_hours) * 3600
     }
 
-    /// Checks it; `has_portal` says whether the file has that section.
+    /// Validates the section. `has_portal` states whether `[portal]` is configured.
     pub(super) fn check(&self, has_portal: bool) -> Result<(), String> {
         if !has_portal {
-            return Err("sign_in: people sign in at the web pages: add a section [portal]".into());
+            return Err("sign_in: requires the portal: add a section [portal]".into());
         }
         self.provider().check()?;
         let texts = [
@@ -175,8 +176,8 @@ impl SignInConfig {
             }
         }
         if self.roles.is_empty() && self.people.is_empty() {
-            return Err("sign_in.roles: at least one group, as in { fl-research = \"researcher\" }, or one person in \
-                        sign_in.people"
+            return Err("sign_in.roles: needs at least one group, as in { fl-research = \"researcher\" }, or one person in \
+             sign_in.people"
                 .into());
         }
         for (person, role) in &self.people {
@@ -186,7 +187,7 @@ impl SignInConfig {
             role.parse::<Role>().map_err(|e| format!("sign_in.roles: group {group}: {e}"))?;
         }
         if !(1..=MAX_HOURS).contains(&self.certificate_hours) {
-            return Err(format!("sign_in.certificate_hours: 1 to {MAX_HOURS}"));
+            return Err(format!("sign_in.certificate_hours: must be 1 to {MAX_HOURS}"));
         }
         Ok(())
     }

@@ -19,40 +19,44 @@ pub struct StoreConfig {
     /// server refuses a connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,
-    /// Certificate of the authority that made the database's, PEM; else the system's authorities. Public ones are known.
+    /// PEM certificate of the authority that issued the database's certificate. Default: the system's authorities.
+    /// Public authorities are trusted too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
     /// The certificate with which the aggregator authenticates to the database, PEM.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_cert: Option<PathBuf>,
-    /// Its key, PEM, as secret as the password.
+    /// PEM file with the private key of `client_cert`. It needs the same permissions as `password_file`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_key: Option<PathBuf>,
-    /// Where models and sums are written: `s3://BUCKET/PREFIX` or a folder; into the database if it is left out.
+    /// The object store for models and sums: `s3://BUCKET/PREFIX` or a folder. By default they are stored in the
+    /// database.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects: Option<String>,
-    /// The bucket's server, `https://HOST:PORT`; else `AWS_ENDPOINT_URL`, else Amazon's for the region.
+    /// The bucket's server, `https://HOST:PORT`. Default: `AWS_ENDPOINT_URL`, or else Amazon's endpoint for the region.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_endpoint: Option<String>,
-    /// The bucket's region; else `AWS_REGION`, else `us-east-1`.
+    /// The bucket's region. Default: `AWS_REGION`, or else `us-east-1`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_region: Option<String>,
-    /// A file, as secret as that of the password, with the lines `aws_access_key_id = ..` and
-    /// `aws_secret_access_key = ..`, and `aws_session_token = ..` if there is one. It is read for each request. Without it
-    /// or a role, the variables of these names in capitals apply.
+    /// A file, protected like `password_file`, with the lines `aws_access_key_id = ..` and
+    /// `aws_secret_access_key = ..`, and `aws_session_token = ..` if there is one. It is read for each request. Without
+    /// it or a role, the variables of these names in capitals apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_credentials_file: Option<PathBuf>,
-    /// Certificate of the authority that made that of the bucket's server, PEM; the system's are known.
+    /// PEM certificate of the authority that issued the bucket server's certificate. The system's authorities are
+    /// trusted too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_ca: Option<PathBuf>,
-    /// A role to assume by web identity, `arn:aws:iam::ACCOUNT:role/NAME`; else `AWS_ROLE_ARN`, if there is no access key.
+    /// A role to assume by web identity, `arn:aws:iam::ACCOUNT:role/NAME`. Default: `AWS_ROLE_ARN`, if there is no
+    /// access key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_role_arn: Option<String>,
-    /// A file with the OpenID Connect token for that role; else `AWS_WEB_IDENTITY_TOKEN_FILE`.
+    /// A file with the OpenID Connect token for that role. Default: `AWS_WEB_IDENTITY_TOKEN_FILE`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_token_file: Option<PathBuf>,
-    /// The token service for that role; else `AWS_ENDPOINT_URL_STS`, else Amazon's STS for the region if the bucket is
-    /// Amazon's, or the bucket's server if `objects_token_file` is set.
+    /// The token service for that role. Default: `AWS_ENDPOINT_URL_STS`, else Amazon's STS for the region if the bucket
+    /// is Amazon's, or the bucket's server if `objects_token_file` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_sts_endpoint: Option<String>,
     /// The server-side encryption that each write requests; `aws:kms` if a key is named, else the bucket's default.
@@ -83,7 +87,7 @@ impl StoreConfig {
         *self == Self::default()
     }
 
-    /// The database with the files of its credentials, which are read when it is connected to; `None` for the file.
+    /// Returns the PostgreSQL connection settings, or `None` for SQLite. The credential files are read on connecting.
     ///
     /// # Errors
     /// If the address is malformed.
@@ -104,7 +108,7 @@ impl StoreConfig {
 
     pub(super) fn check(&self) -> Result<(), String> {
         if self.client_cert.is_some() != self.client_key.is_some() {
-            return Err("store: client_cert and client_key go together".into());
+            return Err("store: client_cert and client_key must be set together".into());
         }
         match &self.database {
             Some(address) => {
@@ -115,7 +119,7 @@ impl StoreConfig {
                 || self.client_cert.is_some() =>
             {
                 return Err(
-                    "store: password_file, ca and client_cert are for a database, and none is named".into()
+                    "store: password_file, ca and client_cert require a database, but none is set".into()
                 );
             }
             None => {}

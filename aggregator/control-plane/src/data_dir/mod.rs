@@ -15,44 +15,44 @@ use tributary_store::{Copied, Destination, Objects, Store};
 
 use crate::config::{Config, PortalConfig, StoreConfig};
 
-/// Where everything lies.
+/// The path of a data directory, with accessors for its contents.
 #[derive(Debug, Clone)]
 pub struct DataDir(PathBuf);
 
 impl DataDir {
-    /// A directory that `aggregator init` has made.
+    /// Opens a directory that `aggregator init` has created.
     ///
     /// # Errors
-    /// If it is not one.
+    /// If the path is not a data directory.
     pub fn open(path: &Path) -> anyhow::Result<Self> {
         let dir = Self(path.to_owned());
         if !dir.ca_key().exists() {
             bail!(
-                "{} is not an aggregator's data directory; make one with `aggregator init`",
+                "{} is not an aggregator's data directory; create one with `aggregator init`",
                 path.display()
             );
         }
         Ok(dir)
     }
 
-    /// A path that may become one.
+    /// Wraps a path without checking that it is a data directory.
     pub fn at(path: &Path) -> Self {
         Self(path.to_owned())
     }
 
-    /// A directory that must not be one yet.
+    /// Creates the folder for a new data directory.
     ///
     /// # Errors
-    /// If it is, or cannot be made.
+    /// If the path is a data directory already, or cannot be created.
     pub fn create(path: &Path) -> anyhow::Result<Self> {
         let dir = Self(path.to_owned());
         if dir.ca_key().exists() || dir.config_file().exists() {
             bail!(
-                "{} is an aggregator's data directory already; nothing was changed",
+                "{} is already an aggregator's data directory; nothing was changed",
                 path.display()
             );
         }
-        // Keys and the way in for commands are in it.
+        // The folder will hold the keys and the control socket.
         make_private(path)?;
         Ok(dir)
     }
@@ -77,7 +77,7 @@ impl DataDir {
         self.0.join("signing-key.hex")
     }
 
-    /// The key that signs releases; made by the first one.
+    /// The path of the release signing key, which is created for the first release.
     pub fn release_key(&self) -> PathBuf {
         self.0.join("release-key.pem")
     }
@@ -98,7 +98,7 @@ impl DataDir {
     /// The signing identity.
     ///
     /// # Errors
-    /// If the file is missing, readable by others or no key.
+    /// If the file is missing, readable by others or malformed.
     pub fn identity(&self) -> anyhow::Result<Identity> {
         signing_key::load(&self.signing_key())
     }
@@ -111,7 +111,8 @@ impl DataDir {
         signing_key::save(&self.signing_key(), identity)
     }
 
-    /// Where the state is kept. A mistake in settings that say nothing about it keeps nobody from the state.
+    /// Returns the `[store]` settings. If the file does not mention the store, errors in it do not block access to the
+    /// state.
     ///
     /// # Errors
     /// As [`Config::load`].
@@ -125,7 +126,7 @@ impl DataDir {
         Ok(if names_none { StoreConfig::default() } else { self.config()?.store })
     }
 
-    /// The state, where the settings say it is.
+    /// Opens the store that the configuration names.
     ///
     /// # Errors
     /// If it is missing, and as [`Store::open`] or [`Store::connect`].
@@ -133,7 +134,7 @@ impl DataDir {
         self.store_with(&self.store_settings()?).await
     }
 
-    /// The state, where these settings say it is.
+    /// Opens the store that `settings` name.
     ///
     /// # Errors
     /// As [`Self::store`].
@@ -210,19 +211,20 @@ impl DataDir {
         self.open_file().await
     }
 
-    /// An empty one in its place would know no agency, and would end the jobs that they are in.
+    /// Returns the path of the SQLite file, which must exist. An empty replacement would have no agencies, and would
+    /// end their running jobs.
     fn expect_file(&self) -> anyhow::Result<PathBuf> {
         let path = self.database();
         ensure!(
             path.exists(),
-            "{} is missing: agencies, jobs and records are in it. Restore it, or the newest backup with `aggregator \
+            "{} is missing: agencies, jobs and logs are in it. Restore it, or the newest backup with `aggregator \
              backup restore`",
             path.display()
         );
         Ok(path)
     }
 
-    /// The state where these settings say it is; an empty one is made if there is none.
+    /// Opens the store that `settings` name, creating an empty one if necessary.
     ///
     /// # Errors
     /// As [`Store::open`] or [`Store::create`].
@@ -236,25 +238,25 @@ impl DataDir {
         let path = self.database();
         let opened = Store::open(&path).await;
         opened.with_context(|| match unwritable(self.path()) {
-            Some(why) => format!("opening {}, which must be written to: {why}", path.display()),
+            Some(why) => format!("opening {}, which must be writable: {why}", path.display()),
             None => format!("opening {}", path.display()),
         })
     }
 }
 
-/// Why nothing can be written in a folder, if so: SQLite says only that it cannot open its file.
+/// Tests whether a folder is writable, and returns the error if not. SQLite reports only that it cannot open its file.
 pub fn unwritable(folder: &Path) -> Option<std::io::Error> {
     let probe = folder.join(format!(".write-probe-{}", std::process::id()));
     let made = std::fs::OpenOptions::new().write(true).create_new(true).open(&probe);
-    // Nothing depends on it.
+    // A leftover probe file is harmless.
     let _ = std::fs::remove_file(&probe);
     made.err()
 }
 
-/// The certificate of the web pages and its key; `None` where they do without.
+/// Loads the portal's certificate and key. Returns `None` if the portal does not use TLS.
 ///
 /// # Errors
-/// Which file cannot be used.
+/// If either file is unusable.
 pub fn portal_tls(dir: &DataDir, settings: &PortalConfig) -> anyhow::Result<Option<web::Tls>> {
     let (Some(certificate), Some(key)) = (&settings.certificate, &settings.key) else {
         return Ok(None);

@@ -1,5 +1,5 @@
-//! Whether the service runs on a data directory: it holds a lock on a file there, which ends with its
-//! process, and says in it who it is. Another program on the port has no such lock.
+//! Detects whether the service is running on a data directory. The service holds a file lock there until its process
+//! exits, and describes itself in the file. Unlike a port check, this cannot mistake another program for the service.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -15,32 +15,31 @@ use crate::unix_now;
 /// The lock file inside the data directory.
 const FILE: &str = "service.lock";
 
-/// Tries of a service that starts, since whoever looks at the lock holds it for an instant, and of somebody who wants to know
-/// what it says of itself.
+/// Maximum attempts to take the lock, which readers hold briefly, and to read the holder's description.
 const TRIES: u32 = 100;
 
-/// What the running service says about itself.
+/// The running service's description in the lock file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
-    /// Its number at the operating system.
+    /// The process ID.
     pub process: u32,
-    /// Since when it runs, Unix seconds.
+    /// The start time, in Unix seconds.
     pub since: i64,
-    /// Where it listens.
+    /// The listen address.
     pub listen: SocketAddr,
 }
 
-/// Held while the service runs.
+/// The lock that the service holds while it runs.
 #[derive(Debug)]
 pub struct Running {
     _lock: Lock,
 }
 
 impl Running {
-    /// Takes the data directory for the service that listens there.
+    /// Locks the data directory for the service that listens on `listen`.
     ///
     /// # Errors
-    /// If another one runs on it.
+    /// If another service is running on the directory.
     pub fn begin(dir: &DataDir, listen: SocketAddr) -> anyhow::Result<Self> {
         let path = path(dir);
         let service = Service { process: std::process::id(), since: unix_now(), listen };
@@ -48,7 +47,7 @@ impl Running {
         match taken.with_context(|| format!("lock file {}", path.display()))? {
             Some(lock) => Ok(Self { _lock: lock }),
             None => {
-                bail!("another `aggregator serve` runs on {}: stop it first", dir.path().display())
+                bail!("another `aggregator serve` is running on {}: stop it first", dir.path().display())
             }
         }
     }
@@ -57,7 +56,7 @@ impl Running {
 /// The service that runs on a data directory; `None` if none does.
 ///
 /// # Errors
-/// If the lock cannot be looked at.
+/// If the lock cannot be inspected.
 pub fn service(dir: &DataDir) -> anyhow::Result<Option<Service>> {
     let path = path(dir);
     let at = || format!("lock file {}", path.display());
@@ -66,7 +65,7 @@ pub fn service(dir: &DataDir) -> anyhow::Result<Option<Service>> {
         let Some(said) = lock::holder(&path).with_context(at)? else { return Ok(None) };
         match serde_json::from_slice(&said) {
             Ok(service) => return Ok(Some(service)),
-            // It has the lock and is about to say who it is.
+            // The service has the lock but has not written its description yet.
             Err(_) if tries < TRIES => tries += 1,
             Err(error) => return Err(error).with_context(at),
         }
@@ -88,7 +87,7 @@ pub fn cluster_warnings(processes: &[Process]) -> Vec<String> {
         let first = &oldest.name;
         if *authority != oldest.authority {
             warnings.push(format!(
-                "{name} and {first} trust other authorities: copy the files ca*.pem from where they were changed last"
+                "{name} and {first} trust different authorities: copy the files ca*.pem from where they were changed last"
             ));
         }
         if *release_key != oldest.release_key {

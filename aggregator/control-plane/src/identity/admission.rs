@@ -1,8 +1,8 @@
-//! Letting members in and out: tokens, revocations, and what ends with a person's access. The same for the command line
-//! beside the service and for calls from elsewhere; who may do it was decided before.
+//! Issues enrolment tokens, revokes members, and ends a revoked user's work. Local and remote calls share this code,
+//! and are authorised before they reach it.
 //!
-//! A person is whoever has enrolled under a name, until that is revoked. Renewed certificates and further tokens are the
-//! same person's; after a revocation the name is free for somebody else, who has no part in what was submitted before.
+//! A name identifies one user from enrolment until revocation, including renewed certificates and further tokens. After
+//! a revocation another user may take the name, but does not inherit the earlier jobs and studies.
 
 use std::time::{Duration, SystemTime};
 
@@ -20,13 +20,13 @@ use crate::jobs::reasons;
 use crate::text::some_of;
 use crate::unix_now;
 
-/// Names in one note: all of them are in the lists, and in the aggregator's own record.
+/// Maximum number of names in one note. The lists and the audit log have all of them.
 const NAMED: usize = 4;
 
-/// Digits of a study's hash by which it is named.
+/// The number of hex digits in a study's short hash.
 const SHORT: usize = 12;
 
-/// Whether a token that is valid for so long is of use to anybody.
+/// Rejects a token validity of zero hours.
 ///
 /// # Errors
 /// [`OperationError::Invalid`].
@@ -38,10 +38,10 @@ pub fn check_hours(valid_hours: u32) -> Result<(), OperationError> {
     Ok(())
 }
 
-/// Draws a one-time token and remembers its hash.
+/// Generates a one-time token and stores its hash.
 ///
 /// # Errors
-/// [`OperationError::Invalid`] for a token that nobody could use, or if there is no randomness.
+/// [`OperationError::Invalid`] if the validity is zero or the random generator fails.
 pub async fn issue_token(
     store: &Store,
     authority: Fingerprint,
@@ -61,7 +61,7 @@ pub async fn issue_token(
     Ok(token)
 }
 
-/// What whoever hands a token out should know: who has the name already, or had it before.
+/// Returns warnings for a token's issuer if the name is in use or was used before.
 ///
 /// # Errors
 /// From the store.
@@ -75,10 +75,10 @@ pub async fn earlier_holder(store: &Store, member: &Member) -> Result<Vec<Text>,
             }
             vec![
                 format!(
-                    "{name} is enrolled. Whoever uses this token takes its place with a new key, and starts with an \
-                     empty budget book unless the old one is brought along (`agency-node budget absorb`)"
+                    "{name} is enrolled. The node that uses this token replaces it with a new key, and starts with \
+                     an empty budget ledger unless the old one is imported (`agency-node budget absorb`)"
                 ),
-                "renewing certificates in the old directory loses no book".to_owned(),
+                "renewing certificates in the old directory keeps the ledger".to_owned(),
             ]
         }
         Member::Person(..) => {
@@ -86,18 +86,18 @@ pub async fn earlier_holder(store: &Store, member: &Member) -> Result<Vec<Text>,
             match known {
                 None => Vec::new(),
                 Some(Person { revoked_at: Some(at), .. }) => vec![format!(
-                    "somebody had the name {name} until {}. Whoever uses this token begins anew, without the studies \
-                     and jobs of before",
+                    "another user had the name {name} until {}. This token's user starts afresh, without the earlier \
+                     studies and jobs",
                     utc_day(at)
                 )],
                 Some(Person { enrolled_at, .. }) => vec![
                     format!(
-                        "{name} is enrolled since {}. Whoever uses this token takes that place, with all its studies \
-                         and jobs",
+                        "{name} has been enrolled since {}. This token's holder takes over that identity, with all \
+                         its studies and jobs",
                         utc_day(enrolled_at)
                     ),
                     format!(
-                        "for somebody else choose another name, or `aggregator role revoke {name}` and then a new token"
+                        "for a different person, choose another name, or `aggregator role revoke {name}` and then a new token"
                     ),
                 ],
             }
@@ -106,8 +106,8 @@ pub async fn earlier_holder(store: &Store, member: &Member) -> Result<Vec<Text>,
     Ok(notes.iter().map(Text::clipped).collect())
 }
 
-/// Refuses a member or a certificate from now on. With a person's access their studies end, and their jobs unless those
-/// are to go on. Somebody who signs in by the organisation is one person in all roles, and is refused in all.
+/// Revokes a member or a certificate. A revoked user's studies end, and so do their jobs unless `keep_jobs` is set. A
+/// user of the organisation's sign-in is revoked in all roles.
 ///
 /// # Errors
 /// [`OperationError::Unknown`].
@@ -123,7 +123,7 @@ pub async fn revoke(
         let more =
             revoke_one(store, &Revoke::Member { member, keep_jobs: *keep_jobs }, actor).await?;
         revoked.certificates = revoked.certificates.saturating_add(more.certificates);
-        revoked.notes.push(Text::clipped(format!("{other} is the same person, and revoked, too")));
+        revoked.notes.push(Text::clipped(format!("{other} is the same person, and is also revoked")));
         revoked.notes.extend(more.notes);
     }
     Ok(revoked)
@@ -188,7 +188,7 @@ async fn note_ends(
     Ok(())
 }
 
-/// What has ended with somebody's access, and what goes on.
+/// Describes the jobs and studies that a revocation ended or kept.
 fn notes(left: &Left, keep_jobs: bool) -> Vec<Text> {
     let job = |(id, state): &(String, JobState)| match state {
         JobState::Training => format!("{id} (was running)"),
@@ -197,7 +197,7 @@ fn notes(left: &Left, keep_jobs: bool) -> Vec<Text> {
     let study = |hash: &[u8; 32]| format!("{:.SHORT$}", hex::encode(hash));
     let (which, next) = match keep_jobs {
         true => ("go on", "`aggregator job cancel` ends one"),
-        false => ("have ended", "`aggregator job submit --from-job` goes on from a model"),
+        false => ("have ended", "`aggregator job submit --from-job` continues from a model"),
     };
     let jobs = some_of(left.jobs.iter().map(job), NAMED);
     let jobs = jobs.map(|jobs| format!("jobs that {which}: {jobs}; {next}"));
@@ -247,7 +247,7 @@ mod tests {
         assert!(earlier_holder(&store, &ada).await.unwrap().is_empty());
         store.let_in(name, unix_now()).await.unwrap();
         let notes = said(&earlier_holder(&store, &ada).await.unwrap());
-        assert!(notes.contains("takes that place") && notes.contains("role revoke"), "{notes}");
+        assert!(notes.contains("takes over that identity") && notes.contains("role revoke"), "{notes}");
 
         let study =
             submission::request_study(&store, STUDY, name, &actor).await.unwrap().hash.to_string();
@@ -263,7 +263,7 @@ mod tests {
         assert!(record.contains("job-cancelled") && record.contains("access-ended"), "{record}");
 
         let notes = said(&earlier_holder(&store, &ada).await.unwrap());
-        assert!(notes.contains("begins anew"), "{notes}");
+        assert!(notes.contains("starts afresh"), "{notes}");
         store.let_in(name, unix_now()).await.unwrap();
         let shown = studies::status(&crate::view::View::whole(&store), &study).await.unwrap();
         assert!(shown.is_over && shown.in_short().contains("with its requester's access"));
@@ -275,11 +275,11 @@ mod tests {
         assert!(refused.unwrap_err().contains("ended on"));
         let refused = cancel(&store, &own, name, Some(&ada), &actor).await.map_err(mine);
         assert!(refused.unwrap_err().contains("was submitted by researcher/ada (revoked "));
-        // On the same day the same words make the same study.
+        // The same text on the same day gives the same study.
         let refused = submission::request_study(&store, STUDY, name, &actor).await.map_err(mine);
-        assert!(refused.unwrap_err().contains("write another title"));
+        assert!(refused.unwrap_err().contains("change the title"));
 
-        // An operator can let jobs go on.
+        // An operator can keep the revoked member's jobs running.
         let next = submit(&store, &plain, None, name, &actor).await.unwrap().id;
         let what = Revoke::Member { member: ada, keep_jobs: true };
         let notes = said(&revoke(&store, &what, &actor).await.unwrap().notes);

@@ -31,7 +31,7 @@ pub async fn all(store: &Store) -> Result<Vec<AgencyReport>, OperationError> {
     Ok(store.agencies().await?.into_iter().filter_map(report).collect())
 }
 
-/// An agency's line for people.
+/// Formats an agency's line in `node list`.
 pub fn agency_line(report: &AgencyReport) -> String {
     let state = if report.revoked { "revoked" } else { "enrolled" };
     let key = VerifyingKey(report.signing_key).fingerprint();

@@ -1,11 +1,10 @@
 //! The federation's certificate authorities in the data directory: one, or two while one replaces the
 //! other.
 //!
-//! A rotation has two steps. [`rotate`] makes the next authority: from then on members get their
-//! certificates from it, both are trusted, and every member learns of the next one over its
-//! authenticated connection. The service itself still shows a certificate of the old one, which
-//! everybody trusts. [`retire`] makes the next one the only one. Each step is one change of files, so
-//! that a crash leaves the state before or after it.
+//! A rotation has two steps. [`rotate`] makes the next authority: from then on members get their certificates from it,
+//! both are trusted, and every member learns of the next one over its authenticated connection. The service itself
+//! still presents a certificate of the old one, which all members trust. [`retire`] makes the next one the only one.
+//! Each step is one change of files, so that a crash leaves the state before or after it.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -23,14 +22,14 @@ pub const VALIDITY: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 const CURRENT: Files = Files { group: "ca", certificate: "ca.pem", key: "ca-key.pem" };
 const NEXT: Files = Files { group: "ca-next", certificate: "ca-next.pem", key: "ca-next-key.pem" };
 
-/// Where one authority lies.
+/// The file names of one authority.
 struct Files {
     group: &'static str,
     certificate: &'static str,
     key: &'static str,
 }
 
-/// The authorities of one moment.
+/// A snapshot of the current authority and its successor, if any.
 #[derive(Debug)]
 pub struct Authorities {
     current: CertificateAuthority,
@@ -38,40 +37,40 @@ pub struct Authorities {
 }
 
 impl Authorities {
-    /// Reads them, after finishing a change that a crash interrupted.
+    /// Loads the authorities, after finishing a change that a crash interrupted.
     ///
     /// # Errors
     /// If files are missing, readable by others or malformed.
     pub fn load(dir: &DataDir) -> anyhow::Result<Self> {
         let (current, _) = CURRENT.load(dir)?.context("the certificate authority is missing")?;
         let next = NEXT.load(dir)?.map(|(next, _)| next);
-        // Left over where a retirement was cut off after its step.
+        // An interrupted retirement can leave a copy of the current authority in the successor's files.
         let next = next.filter(|next| next.fingerprint() != current.fingerprint());
         Ok(Self { current, next })
     }
 
-    /// The one under which the service shows itself, and which tokens name.
+    /// Returns the authority that issues the service's own certificate, and that tokens pin.
     pub fn serving(&self) -> &CertificateAuthority {
         &self.current
     }
 
-    /// The one that issues certificates of members.
+    /// Returns the authority that issues members' certificates.
     pub fn issuing(&self) -> &CertificateAuthority {
         self.next.as_ref().unwrap_or(&self.current)
     }
 
-    /// The one that is to replace the other.
+    /// Returns the successor during a rotation.
     pub fn next(&self) -> Option<&CertificateAuthority> {
         self.next.as_ref()
     }
 
-    /// All that are trusted, PEM.
+    /// Returns the PEM certificates of all trusted authorities.
     pub fn trusted_pem(&self) -> String {
         let next = self.next.as_ref().map_or("", |next| next.certificate_pem());
         format!("{}{next}", self.current.certificate_pem())
     }
 
-    /// The files whose change means that this has to be read again.
+    /// Returns the files to watch for a change of authorities.
     pub fn files(dir: &DataDir) -> Vec<PathBuf> {
         [CURRENT.certificate, NEXT.certificate].map(|name| dir.path().join(name)).into()
     }
@@ -94,8 +93,7 @@ pub fn create(dir: &DataDir, name: &str, now: SystemTime) -> anyhow::Result<Cert
 pub fn rotate(dir: &DataDir, name: &str, now: SystemTime) -> anyhow::Result<Fingerprint> {
     if let Some(next) = Authorities::load(dir)?.next {
         bail!(
-            "authority {} is replacing the old one already; see `aggregator ca status`, then \
-             `aggregator ca retire`",
+            "authority {} is already replacing the old one; see `aggregator ca status`, then `aggregator ca retire`",
             next.fingerprint()
         );
     }
@@ -113,7 +111,7 @@ pub fn retire(dir: &DataDir) -> anyhow::Result<Fingerprint> {
     let loaded = Authorities::load(dir)?;
     if loaded.next.is_none() {
         NEXT.remove(dir)?;
-        bail!("no authority is being replaced; `aggregator ca rotate` begins");
+        bail!("no rotation is in progress; `aggregator ca rotate` starts one");
     }
     let (next, key) = NEXT.load(dir)?.context("the next authority is missing")?;
     CURRENT.save(dir, &next, &key)?;

@@ -1,5 +1,4 @@
-//! Links that sign in: each works once and for a short while. The store knows the hash of the secret in a link, and
-//! nobody but its reader the secret.
+//! Short-lived, single-use portal sign-in links. Only the hash of a link's secret is stored.
 
 use std::time::Duration;
 
@@ -14,13 +13,14 @@ use crate::error::OperationError;
 use crate::identity::sign_in::Secret;
 use crate::unix_now;
 
-/// How long a link holds that its reader opens at once.
+/// Validity of a link that its requester opens immediately.
 pub const AT_ONCE: Duration = Duration::from_secs(60);
 
-/// How long one holds that an operator hands over.
+/// Validity of a link that an operator passes to another user.
 pub const HANDED_OVER: Duration = Duration::from_secs(3600);
 
-/// Strangers may try links, and each try writes to the store that rounds use, too: one at a time.
+/// Serialises redemptions. Unauthenticated visitors can attempt them, and each writes to the store that rounds also
+/// use.
 static TRIES: Semaphore = Semaphore::const_new(1);
 
 /// Makes a link that signs its first visitor in as this member. `address` is that of the portal, if there is one.
@@ -35,25 +35,24 @@ pub async fn make(
     actor: &Actor,
 ) -> Result<PortalLink, OperationError> {
     let address = address.ok_or_else(|| {
-        let problem = "this aggregator has no web pages: a section [portal] in its aggregator.toml, and a restart, \
-                       make them";
+        let problem = "this aggregator has no portal: add a section [portal] to its aggregator.toml, and restart it";
         OperationError::Refused(problem.to_owned())
     })?;
     let secret = Secret::draw().map_err(OperationError::Refused)?;
     let (now, member) = (unix_now(), member.to_string());
     let seconds = i64::try_from(valid.as_secs()).unwrap_or(i64::MAX);
     store.put_link(&hash(secret.reveal()), &member, now.saturating_add(seconds), now).await?;
-    tracing::info!(%member, "a link into the portal was made");
+    tracing::info!(%member, "a portal sign-in link was issued");
     actor.note(store, Act::LinkIssued { member, valid_seconds: valid.as_secs() }).await?;
     Ok(PortalLink { link: Zeroizing::new(format!("{address}/enter/{}", secret.reveal())) })
 }
 
-/// Uses a link up, by its secret: whom it signs in, if it is one.
+/// Consumes the link with this secret. Returns the member that it signs in, or `None` if it is invalid.
 ///
 /// # Errors
 /// From the store.
 pub async fn take(store: &Store, secret: &str) -> Result<Option<Member>, OperationError> {
-    // Nobody closes it: an error cannot be.
+    // The semaphore is never closed, so this cannot fail.
     let _turn = TRIES.acquire().await;
     let member = store.take_link(&hash(secret), unix_now()).await?;
     Ok(member.and_then(|member| member.parse().ok()))

@@ -1,4 +1,5 @@
-//! Who asks, as data stewards are told it: the member's name, and what the provider and the operators say about the person.
+//! The requester details that data stewards see: the member's name, and descriptions from the sign-in provider and from
+//! operators.
 
 use tributary_store::access::details::{OPERATOR, PersonDetails};
 use tributary_store::{Store, StoreError};
@@ -72,7 +73,7 @@ pub async fn describe(
         email: checked("--email", change.email)?.unwrap_or(earlier.email),
     };
     if !details.email.is_empty() && !is_email_address(&details.email) {
-        return Err(OperationError::Invalid("--email: one address, as in name@example.gov".into()));
+        return Err(OperationError::Invalid("--email: must be one address, as in name@example.gov".into()));
     }
     store.put_details(&details).await?;
     let PersonDetails { subject: member, full_name, organisation, email, .. } = details.clone();
@@ -84,7 +85,7 @@ fn checked(option: &str, text: Option<String>) -> Result<Option<String>, Operati
     let Some(text) = text else { return Ok(None) };
     if text.chars().count() > MAX_TEXT_CHARS || !text.chars().all(is_printable) {
         return Err(OperationError::Invalid(format!(
-            "{option}: one line of at most {MAX_TEXT_CHARS} printable characters"
+            "{option}: must be one line of at most {MAX_TEXT_CHARS} printable characters"
         )));
     }
     Ok(Some(text.trim().to_owned()))

@@ -24,7 +24,7 @@ pub async fn current(
         .filter_map(|agency| Some((agency.name.parse().ok()?, agency.signing_key)))
         .collect();
     let valid = invitations.into_iter().filter(|(_, expires_at)| *expires_at >= now);
-    // The names of people have a slash, and are no agency's.
+    // User names contain a slash, so they do not parse as agency names.
     let invited = valid.filter_map(|(member, _)| member.parse().ok());
     Ok(Roster {
         invited: invited.filter(|agency| !members.contains_key(agency)).collect(),

@@ -1,9 +1,8 @@
-//! What the running service trusts and issues with: authorities, revocations, its own certificate.
+//! The running service's TLS trust state: certificate authorities, revocations and its own certificate.
 //!
-//! The command line changes files and database while the service runs; `Trust::watch` looks and takes
-//! over what is new, without a restart. It also renews the service's own certificate. Sessions go on,
-//! except those whose certificate is no longer accepted. What is wrong with the files of an agency's own
-//! authority cuts off that agency alone.
+//! Commands change the files and the database while the service runs. `Trust::watch` polls for changes and applies them
+//! without a restart, and renews the service's certificate. Sessions continue unless their certificate is no longer
+//! accepted. A problem with the files of an agency's own authority locks out only that agency.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -21,13 +20,13 @@ use crate::config::{Config, PkiConfig};
 use crate::data_dir::DataDir;
 use crate::identity::authorities::Authorities;
 
-/// How often changes by the operator's command line are looked for.
+/// Interval between polls for changes made by commands.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// Callback that receives when a certificate (`server` or `authority`) expires, at the start and after each change.
 pub type ReportExpiry = Box<dyn Fn(&'static str, SystemTime) + Send + Sync>;
 
-/// Shared by the services and the watching task.
+/// The trust state, shared by the gRPC services and the polling task.
 pub struct Trust {
     dir: DataDir,
     config: Config,
@@ -35,21 +34,21 @@ pub struct Trust {
     revocations: Revocations,
     tls: Arc<ServerTls>,
     report_expiry: ReportExpiry,
-    /// Every look fails while the database is away: one line a minute says so.
+    /// Limits warnings to one per minute, because every poll fails during a database outage.
     outage: LogThrottle,
 }
 
-/// What the service shows itself with, and since which state of the files.
+/// The service's current certificate, with the state of the watched files at the last reload.
 struct Shown {
     credentials: ServerCredentials,
     authority: Fingerprint,
     due: SystemTime,
     files: Files,
-    /// When the first revocation list of an agency's own authority ends.
+    /// The earliest expiry among the revocation lists of agencies' own authorities.
     lists_end: Option<SystemTime>,
 }
 
-/// Whose certificates are accepted.
+/// The authorities whose client certificates are accepted.
 struct Clients {
     authorities: ClientAuthorities,
     /// Agencies whose own authority cannot be used now, each with the reason.
@@ -57,11 +56,11 @@ struct Clients {
     lists_end: Option<SystemTime>,
 }
 
-/// When each watched file was changed last, its length, and something that a change of mode or owner changes.
+/// For each watched file: its modification time, its length, and a value that changes with its mode or owner.
 type Files = BTreeMap<PathBuf, Option<(SystemTime, u64, i64)>>;
 
 impl Trust {
-    /// Reads everything, and starts watching it. The task ends with the runtime.
+    /// Loads the trust state and starts polling for changes. The task ends with the runtime.
     ///
     /// # Errors
     /// If an authority of the federation or the store cannot be read.
@@ -90,7 +89,7 @@ impl Trust {
             outage: LogThrottle::new(1, Duration::from_secs(60)),
         });
         trust.tell(&shown)?;
-        // Apart: a file on a mount that hangs must not keep a revocation waiting.
+        // Use a separate task, so that a file on a hung mount cannot delay a revocation.
         let (revocation_set, known) = (trust.clone(), store.clone());
         tokio::spawn(async move {
             loop {
@@ -102,17 +101,17 @@ impl Trust {
         Ok((trust, task))
     }
 
-    /// The authorities of this moment.
+    /// Returns the current authorities.
     pub fn authorities(&self) -> Arc<Authorities> {
         self.authorities.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The settings of the listening side.
+    /// Returns the server's TLS configuration.
     pub fn tls(&self) -> Arc<ServerTls> {
         self.tls.clone()
     }
 
-    /// Who is refused, for listeners without certificates of members.
+    /// Returns the revocation list, for listeners that do not use client certificates.
     pub fn revocations(&self) -> RevocationList {
         self.revocations.list()
     }
@@ -122,16 +121,16 @@ impl Trust {
         self.config.certificate_lifetime.duration()
     }
 
-    /// Looks into the store at once, after a change of one's own.
+    /// Reloads the revocations from the store. Call this after a change to apply it immediately.
     pub async fn refresh(&self, store: &Store) {
         match revocation_set(store).await {
             Ok(revocation_set) => {
                 if self.revocations.replace(revocation_set) {
-                    // Also at every enrolment, whose earlier certificates are refused from then on.
-                    tracing::debug!("who is refused has changed");
+                    // Every enrolment changes the set too, because it revokes the member's earlier certificates.
+                    tracing::debug!("the revocation list has changed");
                 }
             }
-            // An error must not revive the revoked: what is known stays.
+            // Keep the last known set, so that an error never readmits a revoked member.
             Err(_) if self.outage.next(Instant::now()).is_none() => {}
             Err(error) => tracing::warn!(%error, "looking for revocations"),
         }
@@ -150,8 +149,8 @@ impl Trust {
             match self.reload(&shown, files.clone(), due) {
                 Ok(fresh) => shown = fresh,
                 Err(error) => {
-                    tracing::error!("the service goes on with the old certificates: {error:#}");
-                    // Not again before something changes, and the renewal a little later.
+                    tracing::error!("the service continues with the old certificates: {error:#}");
+                    // Retry only after the next file change, or in a minute if a renewal is due.
                     shown.files = files;
                     shown.lists_end = None;
                     if due {
@@ -162,14 +161,14 @@ impl Trust {
         }
     }
 
-    /// Shows those who watch when certificates end.
+    /// Reports the certificates' expiry times to the callback.
     fn tell(&self, shown: &Shown) -> anyhow::Result<()> {
         (self.report_expiry)("server", shown.credentials.not_after()?);
         (self.report_expiry)("authority", self.authorities().serving().not_after());
         Ok(())
     }
 
-    /// Takes over changed files and, if it is due or its authority has changed, a fresh certificate.
+    /// Reloads changed files, and reissues the service's certificate if it is due or its authority has changed.
     fn reload(&self, shown: &Shown, files: Files, due: bool) -> anyhow::Result<Shown> {
         let authorities = Authorities::load(&self.dir)?;
         let clients = clients(&authorities, &self.dir, &self.config)?;
@@ -188,7 +187,7 @@ impl Trust {
             serving = %authorities.serving().fingerprint(),
             issuing = %authorities.issuing().fingerprint(),
             own_certificate_ends = %certificate::utc(fresh.credentials.not_after()?),
-            "certificates taken over"
+            "certificates reloaded"
         );
         *self.authorities.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(authorities);
         self.tell(&fresh)?;
@@ -196,7 +195,7 @@ impl Trust {
     }
 }
 
-/// A fresh certificate of the service's own.
+/// Issues a new certificate for the service.
 fn show(authorities: &Authorities, config: &Config, files: Files) -> anyhow::Result<Shown> {
     let hosts: Vec<&str> = config.hosts.iter().map(String::as_str).collect();
     let lifetime = config.certificate_lifetime.duration();
@@ -207,12 +206,12 @@ fn show(authorities: &Authorities, config: &Config, files: Files) -> anyhow::Res
 }
 
 impl Clients {
-    /// Tells the log who is refused, and why.
+    /// Logs each locked-out agency with the reason.
     fn complain(&self) {
         for (agency, reason) in &self.refused {
             tracing::error!(
                 %agency,
-                "{agency} cannot connect, and nobody else is affected: [[pki]]: {reason}"
+                "{agency} cannot connect, but other agencies are unaffected: [[pki]]: {reason}"
             );
         }
     }
@@ -239,13 +238,13 @@ fn clients(authorities: &Authorities, dir: &DataDir, config: &Config) -> anyhow:
     Ok(clients)
 }
 
-/// An agency's own authority, and which of its files cannot be read. Such a file counts as an empty one,
-/// with which nobody is accepted.
+/// Loads an agency's own authority, and returns any read error beside it. An unreadable file counts as empty, so no
+/// certificate is accepted.
 fn foreign(dir: &DataDir, pki: &PkiConfig) -> anyhow::Result<(ForeignAuthority, Option<String>)> {
     let mut unread = None;
     let text_of = |path: &PathBuf| {
         let path = dir.path().join(path);
-        // A pipe would keep its reader waiting for ever.
+        // Reading a named pipe could block forever.
         match std::fs::metadata(&path).is_ok_and(|about| !about.is_file()) {
             true => Err(format!("{} is not a file", path.display())),
             false => tributary_files::read_text(&path).map_err(|error| error.to_string()),
@@ -263,11 +262,11 @@ fn foreign(dir: &DataDir, pki: &PkiConfig) -> anyhow::Result<(ForeignAuthority, 
     Ok((ForeignAuthority { agency, ca_pem, name, crl_pem }, unread))
 }
 
-/// Checks that everything that the configuration names can be used. Who is cut off is a note on
-/// standard error: the service runs without them.
+/// Validates the certificates that the configuration names. Locked-out agencies are only noted on standard error,
+/// because the service can run without them.
 ///
 /// # Errors
-/// What is wrong with the rest.
+/// If any other part of the TLS configuration is unusable.
 pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
     let authorities = Authorities::load(dir)?;
     let shown = show(&authorities, config, Files::new())?;
@@ -286,7 +285,7 @@ fn watched(dir: &DataDir, config: &Config) -> Files {
     paths.extend(pki.map(|path| dir.path().join(path)));
     let state = |path: &PathBuf| {
         let data = std::fs::metadata(path).ok()?;
-        // With the time of the last change of mode or owner, which may let us read it now.
+        // Include the ctime, because a change of mode or owner may make the file readable.
         #[cfg(unix)]
         let changed = std::os::unix::fs::MetadataExt::ctime_nsec(&data)
             ^ std::os::unix::fs::MetadataExt::ctime(&data);
@@ -311,7 +310,7 @@ async fn revocation_set(store: &Store) -> anyhow::Result<RevocationSet> {
             .iter()
             .filter_map(|(text, seconds)| Some((member(text)?, at(*seconds))))
             .collect(),
-        // Of the second in which it was revoked nobody knows which came first.
+        // Include the second of the revocation, because the order of events within it is unknown.
         signed_out: refused
             .signed_out
             .iter()

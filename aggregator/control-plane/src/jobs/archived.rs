@@ -1,4 +1,4 @@
-//! What the state keeps of a job whose record, sums and model were moved to an archive.
+//! The summary that the state keeps of a job whose log, sums and model were archived.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ use tributary_value::calendar::utc_day;
 
 use crate::error::OperationError;
 
-/// Enough to recognise the archived evidence, and to say which agencies' data the model has seen.
+/// The data needed to recognise the archived evidence and to report the agencies whose data trained the model.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveSummary {
     /// When the job was archived, Unix seconds.
     pub at: i64,
     /// The folder into which its evidence was written.
     pub folder: String,
-    /// The end of its record; `None` if it never began or its evidence did not verify.
+    /// The head of the job log; `None` if the job never started or its evidence did not verify.
     pub head: Option<Head>,
     /// The certified rounds behind its model or answer.
     pub rounds: u32,
@@ -47,14 +47,14 @@ impl ArchiveSummary {
     }
 }
 
-/// Refuses a job whose record, sums and model are in an archive.
+/// Refuses a job whose log, sums and model are in an archive.
 ///
 /// # Errors
 /// [`OperationError::Refused`] with the way to get them back.
 pub fn require_data(job: &Job) -> Result<(), OperationError> {
     let Some(summary) = ArchiveSummary::from_job(job)? else { return Ok(()) };
     Err(OperationError::Refused(format!(
-        "job {id} was archived on {}: an operator has its evidence, and can bring it back with `aggregator job \
+        "job {id} was archived on {}: an operator has its evidence, and can restore it with `aggregator job \
          unarchive {id}`",
         utc_day(summary.at),
         id = job.id

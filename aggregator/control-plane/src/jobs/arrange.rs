@@ -1,5 +1,5 @@
-//! The queue as people see and arrange it: held back, resumed, first, put away. The same for the
-//! command line beside the service and for calls from elsewhere; who may do it was decided before.
+//! Queue positions, and the operations that hold, resume, prioritise and retire jobs. Local and remote calls share this
+//! code, and their role is checked before they reach it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -15,10 +15,10 @@ use crate::jobs::{StoredJob, job_list, job_names};
 use crate::unix_now;
 use crate::view::{JobWalls, View};
 
-/// How often, and how far apart, a submitter's command looks whether the service has said something.
+/// The number and interval of polls for the scheduler's first decision on a new job.
 const LOOKS: (u32, Duration) = (15, Duration::from_millis(100));
 
-/// The positions of all jobs in the queue at one moment, as somebody sees them.
+/// A snapshot of the queue, filtered for one viewer.
 #[derive(Debug, Default)]
 pub struct QueuePositions {
     queue: Vec<Queued>,
@@ -27,13 +27,13 @@ pub struct QueuePositions {
     lost: BTreeMap<String, Vec<String>>,
     /// Jobs that cannot store a round now, with the cause.
     stalled: BTreeMap<String, String>,
-    /// Agencies whose nodes stay away until somebody there acts, and since when.
+    /// Agencies whose nodes refuse to connect until the agency intervenes, with the time at which that began.
     away: BTreeMap<String, i64>,
     walls: JobWalls,
 }
 
 impl QueuePositions {
-    /// As they are now. Comes after the jobs that it is asked about: what is said of them may name any job until then.
+    /// Loads the snapshot. Call this after loading the jobs, so that it can redact every job that their messages name.
     ///
     /// # Errors
     /// From the store.
@@ -56,12 +56,13 @@ impl QueuePositions {
         Ok(Self { queue, retired, lost, stalled, away, walls })
     }
 
-    /// Where a job stands, its place included. Its project is left out.
+    /// Returns a job's status with its queue position, but without its project.
     pub fn status(&self, job: &StoredJob) -> JobStatus {
         self.status_about(job, job.topic(), None)
     }
 
-    /// The same where it is known what the job is about: to read specifications takes long where there are thousands.
+    /// Returns a job's status from a known topic and project, which avoids parsing thousands of specifications for a
+    /// list.
     pub fn status_about(
         &self,
         job: &StoredJob,
@@ -82,7 +83,7 @@ impl QueuePositions {
             return status;
         };
         status.held = self.queue.get(position).is_some_and(|queued| queued.held);
-        // A question waits for no job that trains: the reason says when it begins.
+        // A query does not wait for training jobs. Its wait reason explains when it will start.
         if !status.held && !job.is_known_question() {
             let running = self.queue.iter().filter(|other| other.state == JobState::Training);
             let earlier = self.queue.iter().take(position);
@@ -93,7 +94,7 @@ impl QueuePositions {
     }
 }
 
-/// All jobs, oldest first.
+/// Returns the status of every visible job, oldest first.
 ///
 /// # Errors
 /// From the store.
@@ -101,7 +102,7 @@ pub async fn statuses(view: &View) -> Result<Vec<JobStatus>, OperationError> {
     let listed = job_list::listed(view).await?.into_iter();
     let mut listed: HashMap<_, _> = listed.map(|job| (job.id, (job.topic, job.project))).collect();
     let (jobs, positions) = (view.jobs().await?, QueuePositions::now(view).await?);
-    // One that was submitted in between is in the next list.
+    // A job submitted between the two reads appears in the next listing.
     let status = |job: &StoredJob| {
         let (topic, project) = listed.remove(&job.id)?;
         Some(positions.status_about(job, topic, project))
@@ -109,7 +110,7 @@ pub async fn statuses(view: &View) -> Result<Vec<JobStatus>, OperationError> {
     Ok(jobs.iter().filter_map(status).collect())
 }
 
-/// One job.
+/// Returns the status of one job.
 ///
 /// # Errors
 /// As [`named`](crate::jobs::job_names::named).
@@ -126,8 +127,8 @@ pub async fn status_of(view: &View, job: &StoredJob) -> Result<JobStatus, Operat
     Ok(JobStatus { project, ..QueuePositions::now(view).await?.status(job) })
 }
 
-/// Why a job that was just queued does not begin at once, in the words of the running service; nothing
-/// if it begins, or if the service has said nothing within a moment.
+/// Returns notes on why a newly queued job is waiting. There are none if it starts, or if the scheduler has not decided
+/// within the polling time.
 ///
 /// # Errors
 /// From the store.
@@ -138,10 +139,10 @@ pub async fn first_words(view: &View, id: &str) -> Result<Vec<String>, Operation
             Some((JobState::Waiting, reason)) if reason.is_empty() => {}
             Some((JobState::Waiting, reason)) => {
                 let reason = view.job_walls().await?.told(&reason);
-                let mut words = vec![format!("note: the job waits: {reason}")];
+                let mut words = vec![format!("note: the job is waiting: {reason}")];
                 let before = status(view, id).await?.before;
                 if !before.is_empty() {
-                    words.push(format!("note: before it in the queue: {}", before.join(", ")));
+                    words.push(format!("note: ahead of it in the queue: {}", before.join(", ")));
                 }
                 return Ok(words);
             }
@@ -151,11 +152,12 @@ pub async fn first_words(view: &View, id: &str) -> Result<Vec<String>, Operation
     Ok(Vec::new())
 }
 
-/// Arranges a job. `own_only` names the one whose jobs alone may be arranged, and not be put first.
+/// Holds, resumes, prioritises or retires a job. If `required_owner` is set, the job must belong to that member and
+/// cannot be prioritised.
 ///
 /// # Errors
-/// [`OperationError::Refused`] for a job that does not wait (or, to be put away, is not over), or is
-/// somebody else's.
+/// [`OperationError::Refused`] if the job is not waiting (or, to be retired, has not ended), or belongs to another
+/// user.
 pub async fn arrange(
     store: &Store,
     id: &str,
@@ -172,7 +174,7 @@ pub async fn arrange(
             return Err(OperationError::Refused(problem));
         }
         if arrangement == Arrangement::First {
-            let problem = "only an operator puts a job before those of others";
+            let problem = "only an operator can move a job ahead of other users' jobs";
             return Err(OperationError::Refused(problem.to_owned()));
         }
     }
@@ -185,19 +187,19 @@ pub async fn arrange(
     if !done {
         let wanted = match arrangement {
             Arrangement::Retire => {
-                "only a job that is over can be put away (`aggregator job cancel` ends one)"
+                "only a job that has ended can be retired (`aggregator job cancel` ends one)"
             }
-            _ => "only a job that waits has a place in the queue",
+            _ => "only a waiting job has a place in the queue",
         };
         return Err(OperationError::Refused(format!("job {id} is {}: {wanted}", job.state)));
     }
-    // The record keeps the word that its readers know.
+    // The audit log keeps the value that earlier releases wrote.
     let how = if arrangement == Arrangement::Release { "released" } else { words(arrangement) };
     tracing::info!(job = %id, how, "job arranged");
     Ok(actor.note(store, Act::JobArranged { job: job.id.clone(), how }).await?)
 }
 
-/// What was done, for people and the record.
+/// Returns the description of an action for messages and the audit log.
 pub fn words(arrangement: Arrangement) -> &'static str {
     match arrangement {
         Arrangement::Hold => "held back",

@@ -11,11 +11,11 @@ use crate::jobs::reasons;
 use crate::jobs::status::JobStatus;
 use crate::view::View;
 
-/// Ends a job that waits or runs. `who` is in the reason; `own_only` names the one whose jobs
-/// alone may be ended.
+/// Cancels a waiting or running job. `cancelled_by` appears in the reason. If `required_owner` is set, the job must
+/// belong to that member.
 ///
 /// # Errors
-/// [`OperationError::Refused`] for a job that is over, or somebody else's.
+/// [`OperationError::Refused`] if the job has ended or belongs to another user.
 pub async fn cancel(
     store: &Store,
     id: &str,
@@ -33,7 +33,7 @@ pub async fn cancel(
     }
     if matches!(job.state, JobState::Done | JobState::Failed) {
         let problem =
-            format!("job {} is over already ({})", job.id, JobStatus::of(&job).state_word());
+            format!("job {} has already ended ({})", job.id, JobStatus::of(&job).state_word());
         return Err(OperationError::Refused(problem));
     }
     let state = Some((JobState::Failed, format!("cancelled by {who}")));

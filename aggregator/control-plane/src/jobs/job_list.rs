@@ -1,6 +1,4 @@
-//! Finding a job again: when it was submitted, what it is about, and which of thousands somebody means.
-//!
-//! The same for the command line and for web pages.
+//! Lists and filters jobs, for both the command line and the portal.
 
 use std::cell::LazyCell;
 
@@ -12,36 +10,36 @@ use crate::jobs::status::JobStatus;
 use crate::jobs::stored::{StoredJob, read_topic};
 use crate::view::View;
 
-/// Specifications that are read at a time where nobody has said yet what jobs are about.
+/// The number of specifications read per batch when missing topics are filled in.
 const AT_ONCE: u32 = 500;
 
-/// States by the words that people have for them.
+/// The values of the state filter, each with the states that it matches.
 pub const STATES: [(&str, &[JobState]); 6] = [
     ("waiting", &[JobState::Waiting]),
     ("running", &[JobState::Training]),
     ("done", &[JobState::Done]),
     ("failed", &[JobState::Failed]),
     ("open", &[JobState::Waiting, JobState::Training]),
-    // As it is called in JSON.
+    // The state's name in JSON output.
     ("training", &[JobState::Training]),
 ];
 
-/// Which jobs somebody means. What is empty leaves none out.
+/// Criteria for selecting jobs. An empty field matches every job.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct JobFilter {
-    /// All of these words are in the job's name or identifier, its dataset, what was asked, or who asked.
+    /// Words that must all occur in the job's name, identifier, dataset, purpose or submitter.
     pub words: String,
-    /// It uses this dataset.
+    /// The job's dataset.
     pub dataset: String,
     /// One of [`STATES`].
     pub state: String,
-    /// Who submitted it: a name, or role and name.
+    /// The submitter: a name, or role and name.
     pub by: String,
-    /// Also those that are put away.
+    /// Whether to include retired jobs.
     pub retired: bool,
 }
 
-/// What a filter looks at.
+/// The fields of a job that a filter examines.
 struct Seen<'a> {
     texts: [&'a str; 5],
     dataset: &'a str,
@@ -50,26 +48,26 @@ struct Seen<'a> {
     retired: bool,
 }
 
-/// Some of the jobs that were looked for.
+/// One page of the jobs that match a filter.
 #[derive(Debug)]
 pub struct Found {
-    /// They, the newest first.
+    /// The jobs on this page, newest first.
     pub jobs: Vec<JobStatus>,
-    /// How many there are.
+    /// The number of matching jobs.
     pub fit: usize,
-    /// How many jobs there are in all that are not put away, or with those.
+    /// The number of all jobs. Retired jobs count only if the filter includes them.
     pub there: usize,
 }
 
 impl JobFilter {
-    /// Whether it leaves no job out but those that are put away.
+    /// Whether no criterion other than `retired` is set.
     pub fn is_empty(&self) -> bool {
         [&self.words, &self.dataset, &self.state, &self.by]
             .iter()
             .all(|text| text.trim().is_empty())
     }
 
-    /// Whether it means a job.
+    /// Whether a job's status matches the filter.
     pub fn fits(&self, job: &JobStatus) -> bool {
         let JobStatus { id, name, dataset, purpose, submitter, .. } = job;
         let texts = [id, name, dataset, purpose, submitter].map(String::as_str);
@@ -77,7 +75,7 @@ impl JobFilter {
         self.sees(&Seen { texts, dataset, submitter, state, retired })
     }
 
-    /// The same for a job in a list.
+    /// Whether a job's summary matches the filter.
     pub fn fits_listed(&self, job: &ListedJob) -> bool {
         let ListedJob { id, name, submitter, topic: Topic { dataset, purpose }, .. } = job;
         let texts = [id, name, dataset, purpose, submitter].map(String::as_str);
@@ -99,7 +97,7 @@ impl JobFilter {
     }
 }
 
-/// All jobs, the newest first, each with what it is about.
+/// Returns summaries of all visible jobs, newest first, after filling in missing topics.
 ///
 /// # Errors
 /// From the store.
@@ -115,9 +113,9 @@ pub async fn listed(view: &View) -> Result<Vec<ListedJob>, StoreError> {
             let topic = read_topic(store, &job, &text).await?;
             topics.push((job, topic));
         }
-        // Lists can do without it while nothing can be written.
+        // Listing must still work while the store is not writable.
         if let Err(error) = store.put_topics(&topics).await {
-            tracing::debug!(%error, "what jobs are about is not written down yet");
+            tracing::debug!(%error, "job topics could not be stored yet");
             break;
         }
     }
@@ -132,7 +130,7 @@ pub async fn listed(view: &View) -> Result<Vec<ListedJob>, StoreError> {
     Ok(jobs)
 }
 
-/// Those of these jobs that somebody means, `most` of them after the first `skip`.
+/// Returns up to `limit` matching jobs, after skipping the first `skip`.
 ///
 /// # Errors
 /// From the store.
@@ -150,7 +148,7 @@ pub async fn find(
     Ok(Found { jobs: jobs.map(|(status, _)| status).collect(), fit: fit.len(), there })
 }
 
-/// Where some jobs of a list stand, each with all that is stored of it.
+/// Loads the status and the stored row of each listed job.
 ///
 /// # Errors
 /// From the store.
@@ -173,7 +171,7 @@ pub async fn with_statuses(
         .collect())
 }
 
-/// A job in a list for people: the day, where it stands, what it is about, and why if it is not done.
+/// Formats a job for `job list`: its date, state, topic and, unless it is done, its reason.
 pub fn entry(job: &JobStatus) -> String {
     let minute = job.submitted_at.get(..16).unwrap_or_default().replace('T', " ");
     let mut out = format!("{minute:<16}  {}", job.to_line());
@@ -254,7 +252,7 @@ mod tests {
         );
         assert!(text.ends_with("\n                  Who comes back within 30 days?"), "{text}");
 
-        // Whoever has left is found by the name that they had.
+        // A revoked user's jobs are still found by the former name.
         store.revoke("researcher/ada", None, 1_800_090_000).await.unwrap();
         assert_eq!(ids(&store, &JobFilter { by: "ada".into(), ..no() }).await, ["toy-2", "toy-1"]);
         assert!(store.retire("toy-3", 5).await.unwrap());

@@ -1,4 +1,4 @@
-//! Finding the job that somebody means, among those that they see.
+//! Resolves an identifier or hash prefix to a job that the user may see.
 
 use tributary_job::JobHash;
 use tributary_store::Job;
@@ -7,10 +7,10 @@ use crate::error::OperationError;
 use crate::jobs::StoredJob;
 use crate::view::View;
 
-/// Fewest digits of a hash that name a job: with fewer, one job is soon taken for another.
+/// Minimum length of a hash prefix. Shorter prefixes would soon select the wrong job.
 const FEWEST_DIGITS: usize = 8;
 
-/// One job.
+/// Returns the job with this identifier.
 ///
 /// # Errors
 /// [`OperationError::Unknown`].
@@ -20,10 +20,10 @@ pub async fn job(view: &View, id: &str) -> Result<StoredJob, OperationError> {
     view.job(id).await?.ok_or_else(unknown)
 }
 
-/// The job that a person means: by its identifier, or by the beginning of its hash, which is its name at the agencies.
+/// Returns the job with this identifier or hash prefix. Agencies identify jobs by hash.
 ///
 /// # Errors
-/// [`OperationError::Unknown`], or [`OperationError::Invalid`] if several jobs begin so.
+/// [`OperationError::Unknown`], or [`OperationError::Invalid`] if the prefix is ambiguous.
 pub async fn named(view: &View, name: &str) -> Result<StoredJob, OperationError> {
     let is_hash = name.len() >= FEWEST_DIGITS && name.bytes().all(|b| b.is_ascii_hexdigit());
     let unknown = match job(view, name).await {

@@ -75,7 +75,7 @@ pub fn specification_as_run(job: &StoredJob) -> String {
 pub fn limit_to_older_aggregator(spec: &mut JobSpec) -> Option<String> {
     let before = spec.clone();
     spec.limit_defaults_to(Version::TWELVE.number());
-    // It does not say which versions it and its agencies know.
+    // An older aggregator does not report the versions that it and its agencies support.
     spec.assume_sequential_composition();
     loss_note("the aggregator's software is older", &before, spec)
 }

@@ -1,6 +1,6 @@
-//! What a job's file has left open, chosen when it is submitted: from the records that agencies have declared by then.
+//! Chooses the settings that a job file leaves open, at submission, from the agencies' declared record counts.
 //!
-//! Where the command is newer than the aggregator, or the other way round, both still see numbers and never a gap.
+//! The result has explicit values, so a client and an aggregator of different versions agree on them.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use tributary_job::spec::STAND_IN_RECORDS;
 /// An agency, one of its datasets, and how many records it declares for it.
 pub type Declared = (String, String, u64);
 
-/// Most characters of a list of agencies in a note, which the protocol cuts off at 256 characters.
+/// Maximum length of a list of agencies in a note, which the protocol cuts off at 256 characters.
 const MAX_LIST_CHARS: usize = 80;
 
 /// The names that fit into a note, at least one, and the number of the others.
@@ -28,7 +28,7 @@ pub fn short_list(names: &[&str]) -> String {
     }
 }
 
-/// Chooses what is open. Returns what the submitter should know.
+/// Fills in the open settings and returns notes for the submitter.
 pub fn choose(spec: &mut JobSpec, offered: impl IntoIterator<Item = Declared>) -> Vec<String> {
     if !spec.open.any() {
         return Vec::new();
@@ -44,14 +44,14 @@ pub fn choose(spec: &mut JobSpec, offered: impl IntoIterator<Item = Declared>) -
         spec.agencies.iter().filter(|name| !own.contains_key(*name)).map(String::as_str).collect();
     let assumed = (!unknown.is_empty()).then(|| {
         format!(
-            "note: {} {} not offered {:?} yet: {usual} records each are assumed for what the job leaves open",
+            "note: {} {} not offered {:?} yet: {usual} records each are assumed for the settings that the job omits",
             short_list(&unknown),
             if unknown.len() == 1 { "has" } else { "have" },
             spec.dataset
         )
     });
     let chosen = spec.settle(&declared);
-    // What needs no counts needs no word about them either.
+    // Mention the assumed counts only if a choice depended on them.
     let chosen = chosen.map(|chosen| [assumed, Some(format!("note: {chosen}"))]);
     chosen.into_iter().flatten().flatten().collect()
 }
@@ -85,7 +85,7 @@ mod tests {
         let (few, notes) = choose(all(200));
         assert!(notes.contains("rounds = ") && !notes.contains("assumed"), "{notes}");
         assert_eq!(few, spec.settled(&[200; 5]));
-        // One alone stands for the others, and another dataset says nothing.
+        // A single declared count is assumed for all agencies, and counts of other datasets are ignored.
         let (same, notes) = choose(vec![offer(&agencies[0], &dataset, 200)]);
         assert!(notes.contains("200 records each are assumed"), "{notes}");
         assert_eq!(same, few);

@@ -14,7 +14,7 @@ pub fn decode<T: DeserializeOwned>(code: Option<&str>) -> Option<T> {
     serde_json::from_str(code?).ok()
 }
 
-/// The sentence about a job's end for signed records. They have no field for a code, so their readers recognise a
+/// The sentence about a job's end for signed job logs. They have no field for a code, so their readers recognise a
 /// cancellation by the released wording.
 pub fn record_text(text: String, code: Option<&str>) -> String {
     match decode(code) {

@@ -1,14 +1,15 @@
-//! What a job takes of the aggregator's machine: for whoever submits a large model, from public numbers.
+//! Estimates a job's memory and disk use at the aggregator from public numbers, to inform the submitter of a large
+//! model.
 
 use std::num::NonZeroUsize;
 
 use tributary_job::Plan;
 use tributary_job::spec::TrainingSpec;
 
-/// What is worth a word, bytes.
+/// The size in bytes above which the submitter gets a note.
 const MUCH: u64 = 1 << 30;
 
-/// Bytes at the largest moment.
+/// Peak resource use, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ResourceEstimate {
     /// Memory.
@@ -18,25 +19,25 @@ pub struct ResourceEstimate {
 }
 
 impl ResourceEstimate {
-    /// Of a job while so many agencies upload at a time.
+    /// Estimates a job's use with `uploads` concurrent uploads.
     ///
-    /// A round holds the packed sum, and the bytes of the state while an agency fetches those. A restart holds most as a
-    /// rule: the stored bytes and the state that is read from them.
+    /// A round holds the packed sum, and the encoded state while an agency fetches it. The peak is usually at a
+    /// restart, which holds both the encoded and the decoded state.
     pub fn of(plan: &Plan, training: &TrainingSpec, uploads: NonZeroUsize) -> Self {
         let (main, state) = (plan.main(), plan.state_bytes(training).1 as u64);
         let packed = main.lanes().packed_bytes(main.vector_len as usize) as u64;
-        // Compact encoding turns the whole sum back, in 64 bits.
+        // Compact encoding inverts the rotation of the whole sum in 64-bit values.
         let turned = main.rotation_key.map_or(0, |_| 8 * u64::from(main.vector_len));
         let memory = state + state.max(packed + turned);
         // The state before and after a round, and the unfinished uploads.
         let scratch = packed.saturating_mul(uploads.get() as u64).saturating_add(2 * state);
-        // A round is written to the log first, and then into its place.
+        // A round is written to the write-ahead log first, and then to the database.
         let stored = 2 * (state + packed) + packed.saturating_mul(plan.rounds.into());
         let disk = stored.saturating_add(scratch);
         Self { memory, disk }
     }
 
-    /// A note for whoever submits the job; none about a small one.
+    /// Returns a note for the submitter, or `None` for a small job.
     pub fn in_words(self) -> Option<String> {
         let Self { memory, disk } = self;
         let gigabytes = |bytes: u64| bytes as f64 / 1e9;
@@ -59,7 +60,8 @@ mod tests {
 
     const JOB: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
 
-    /// Bytes of memory for each parameter of the largest model there is, and of disk but for its sums and uploads.
+    /// Returns the bytes of memory and disk per parameter for the largest possible model. Disk excludes sums and
+    /// uploads.
     fn of_the_largest(training: &str, uploads: usize) -> (u64, u64) {
         let job = JOB.replace("[training]\n", &format!("[training]\n{training}\n"));
         let mut spec = JobSpec::from_toml(&job).unwrap();

@@ -40,7 +40,7 @@ fn readers(status: JobStatus) -> [JobStatus; 3] {
     [status, current, released]
 }
 
-/// What the driver of a question does next, without any displayed text.
+/// Returns the query driver's next action, without any displayed text.
 fn decision(status: &JobStatus) -> String {
     match Ended::of(status, true) {
         Ok(Some(Ended::Refused(refused))) => {

@@ -1,4 +1,4 @@
-//! What `status` shows, for people and as JSON.
+//! A job's status, as text and as JSON.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::text::clean;
 /// Digits of a job's hash that agencies' nodes show.
 const SHOWN_DIGITS: usize = 12;
 
-/// Lost values that a status names for people.
+/// Maximum number of lost values in the text form of a status.
 const SHOWN_LOST: usize = 3;
 
 /// The fields that released clients parse, each with the field to which [`JobStatus::to_wire`] may move its sentence.
@@ -43,17 +43,17 @@ pub struct JobStatus {
     /// The project that it belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// What was asked, or what the job is for, in its author's words.
+    /// The query or the job's purpose, as written by its author.
     #[serde(default)]
     pub purpose: String,
     /// When it was submitted, as in `2026-12-22T14:03:00Z`.
     #[serde(default)]
     pub submitted_at: String,
-    /// Who submitted it: role and name, or `local` for the aggregator's own machine.
+    /// The submitter's role and name, or `local` for the aggregator's own machine.
     pub submitter: String,
     /// `waiting`, `training`, `done` or `failed`.
     pub state: JobState,
-    /// Why it failed, or what is waited for. For people only: programs use `wait_reason` and `end_reason`.
+    /// The failure or wait reason, for display only. Programs use `wait_reason` and `end_reason`.
     pub reason: String,
     /// Why it waits in the queue, once the service has looked at it.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
@@ -75,10 +75,10 @@ pub struct JobStatus {
     /// Agencies that keep it waiting because they take no part yet, such as for an approval.
     #[serde(default)]
     pub deferrals: Vec<AgencyRefusal>,
-    /// Whether it stands still because the aggregator cannot read or write its state.
+    /// Whether the job is stalled because the aggregator cannot read or write its state.
     #[serde(default)]
     pub stalled: bool,
-    /// Agencies that somebody waits for.
+    /// Agencies that the current step is waiting for.
     pub waiting_for: Vec<String>,
     /// Agencies without a session.
     pub missing: Vec<String>,
@@ -89,42 +89,42 @@ pub struct JobStatus {
     /// Agencies that have the offer and have not answered.
     #[serde(default)]
     pub asked: Vec<String>,
-    /// Jobs in front of a waiting one, that which runs first. Those that lack an agency do not keep it.
+    /// The jobs ahead of a waiting job, running jobs first. Jobs that lack an agency do not block it.
     #[serde(default)]
     pub before: Vec<String>,
-    /// Whether somebody holds it back.
+    /// Whether the job is on hold.
     #[serde(default)]
     pub held: bool,
-    /// Whether it is put away.
+    /// Whether the job is retired.
     #[serde(default)]
     pub retired: bool,
-    /// When its record, sums and model were moved to an archive, if they were.
+    /// When the job's log, sums and model were moved to an archive, if they were.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_at: Option<String>,
     /// Its stored values of which an object is missing or changed, such as `sum of round 3`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_objects: Vec<String>,
-    /// The job from whose model it goes on.
+    /// The job whose model this job continues.
     #[serde(default)]
     pub from_job: Option<String>,
-    /// What it has found out about groups of people: see [`Fairness`]. Not in lists, and
-    /// only of a job that is over and compares groups.
-    // Newer software may say more: that must not hide the rest.
+    /// The fairness results; see [`Fairness`]. Present only for a finished job that compares groups, and never in
+    /// lists.
+    // Untyped, so that additions by newer software cannot make the whole status unreadable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fairness: Option<Value>,
-    /// Its file, beside `fairness`.
+    /// The job file. Present only together with `fairness`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub specification: Option<String>,
 }
 
 impl JobStatus {
-    /// From the store's row. Its place in the queue and its project are not in there: see
+    /// Builds the status from a stored job, without its queue position and project: see
     /// [`QueuePositions`](crate::jobs::arrange::QueuePositions).
     pub fn of(job: &StoredJob) -> Self {
         Self::about(job, job.topic())
     }
 
-    /// The same where it is known what the job is about.
+    /// Builds the status from a row whose topic is known already.
     pub fn about(job: &Job, topic: Topic) -> Self {
         let progress: Progress = serde_json::from_str(&job.progress).unwrap_or_default();
         let code = job.reason_code.as_deref();
@@ -225,7 +225,8 @@ impl JobStatus {
         Ok(status)
     }
 
-    /// Agencies without a session whose nodes stay away of their own accord: no connection is broken.
+    /// Moves agencies whose nodes refuse to connect from `missing` to `sits_out`, because their absence is not a
+    /// network failure.
     pub fn stay_away(&mut self, away: &BTreeMap<String, i64>) {
         for (agency, since) in away {
             if self.missing.contains(agency) {
@@ -235,14 +236,13 @@ impl JobStatus {
         }
     }
 
-    /// It stands still for a reason that lies at the aggregator, and no agency is waited for. What was written down last
-    /// is from before.
+    /// Marks the job as stalled by the aggregator, and clears the stale lists of agencies that it was waiting for.
     pub fn stand_still(&mut self, why: &str) {
-        // A damaged job does not go on when the store is back.
+        // A damaged job does not resume when the store is back.
         if self.pause_reason == Some(PauseReason::Damaged) {
             return;
         }
-        self.step = format!("stands still: {why}; it goes on by itself");
+        self.step = format!("stands still: {why}; it resumes automatically");
         self.pause_reason = Some(PauseReason::StoreUnavailable);
         self.stalled = true;
         self.deferrals.clear();
@@ -252,13 +252,13 @@ impl JobStatus {
         self.sits_out.clear();
     }
 
-    /// From an aggregator elsewhere. What a terminal would obey and not show becomes a blank.
+    /// Parses a status from a remote aggregator, replacing control characters with spaces.
     ///
     /// # Errors
     /// If this is not a status.
     pub fn from_afar(json: &str) -> Result<Self, serde_json::Error> {
         let mut status: Value = serde_json::from_str(json)?;
-        // A file has lines, and its values may have letters that join others.
+        // The job file keeps its newlines, tabs and joining characters.
         let file = status.get("specification").and_then(Value::as_str).map(|text| {
             text.replace(|letter: char| letter.is_control() && !"\n\t".contains(letter), " ")
         });
@@ -293,19 +293,19 @@ impl JobStatus {
         if self.is_cancelled() { "cancelled".to_owned() } else { self.state.to_string() }
     }
 
-    /// Its state in a few words.
+    /// Describes the state, the progress, and whether the job is held or retired.
     pub fn stands(&self) -> String {
         let mut words = self.state_word();
         if self.rounds > 0 {
             words += &format!(", round {} of {}", self.round, self.rounds);
         }
-        for (mark, word) in [(self.held, ", held back"), (self.retired, ", put away")] {
+        for (mark, word) in [(self.held, ", held back"), (self.retired, ", retired")] {
             words += if mark { word } else { "" };
         }
         words
     }
 
-    /// Its line in lists.
+    /// Formats the job's line in lists.
     pub fn to_line(&self) -> String {
         let mut out = format!("{}  {}  {}", self.id, self.name, self.state_word());
         if self.rounds > 0 {
@@ -317,7 +317,7 @@ impl JobStatus {
         out
     }
 
-    /// Where it stands, and who takes part.
+    /// Builds the section on the job's status and participants.
     pub fn section(&self) -> Section {
         let mut facts = vec![
             ("hash", self.short_hash()),
@@ -325,7 +325,7 @@ impl JobStatus {
             ("project", self.project.clone().unwrap_or_default()),
             ("purpose", self.purpose.clone()),
             ("submitted by", self.submitted()),
-            ("goes on from", self.from_job.clone().unwrap_or_default()),
+            ("continues", self.from_job.clone().unwrap_or_default()),
             ("reason", self.reason.clone()),
             ("before it", self.before.join(", ")),
             ("archived", self.archived_at.clone().unwrap_or_default()),
@@ -343,10 +343,10 @@ impl JobStatus {
         facts.extend(sits_out.map(|(agency, why)| ("sits out", format!("{agency}: {why}"))));
         facts.push(("survivors", self.survivors_last.join(", ")));
         facts.push(("groups", self.groups_in_words()));
-        Section::new("Where it stands").about(&self.to_line()).facts(facts)
+        Section::new("Status").about(&self.to_line()).facts(facts)
     }
 
-    /// Who submitted it, and when.
+    /// Describes the submitter and the submission time.
     pub fn submitted(&self) -> String {
         match self.submitted_at.get(..16) {
             Some(minute) => format!("{} on {} UTC", self.submitter, minute.replace('T', " at ")),
@@ -362,7 +362,7 @@ impl JobStatus {
         if shown.is_empty() {
             return String::new();
         }
-        format!("{}{others}: an operator runs `aggregator store check`", shown.join(", "))
+        format!("{}{others}: ask an operator to run `aggregator store check`", shown.join(", "))
     }
 
     /// Whether the model passes its gate; empty where groups are not compared.
@@ -372,15 +372,16 @@ impl JobStatus {
     }
 }
 
-/// Why a job stands still, given the cause from [`Store::stalled_jobs`](tributary_store::Store::stalled_jobs).
+/// Explains why a job is stalled, given the cause from [`Store::stalled_jobs`](tributary_store::Store::stalled_jobs).
 pub(crate) fn cannot_write(cause: &str) -> String {
     format!("the aggregator cannot write its state, {cause}")
 }
 
-/// Why a node stays away whose budget book falls short of the one that is known of its agency.
+/// Explains that a node refuses to connect because its budget ledger is behind the agency's last known head.
 pub fn stays_away(since: i64) -> String {
     format!(
-        "it stays away since {} until somebody there acts, as its budget book is an older one (`agency-node status`)",
+        "its node has refused to connect since {}, because its budget ledger is out of date; the agency must act \
+         (`agency-node status`)",
         utc(since)
     )
 }
@@ -399,7 +400,7 @@ mod tests {
         let mut status: JobStatus = serde_json::from_str(OLDER).unwrap();
         assert_eq!(status.section().to_string().lines().next(), Some("toy-1  toy  waiting"));
         assert!(!status.section().to_string().contains("before it"));
-        assert!(!status.section().to_string().contains("goes on from"));
+        assert!(!status.section().to_string().contains("continues"));
         assert!(!status.section().to_string().contains("hash"));
         status.hash = Some("603fdff3de6a".to_owned() + &"0".repeat(52));
         assert!(status.section().to_string().contains("\n  hash          603fdff3de6a\n"));
@@ -409,8 +410,8 @@ mod tests {
         let text = status.section().to_string();
         assert!(text.starts_with("toy-1  toy  waiting  held\n"), "{text}");
         assert!(text.contains("before it     a-1, b-2"), "{text}");
-        assert!(text.contains("goes on from  toy-0"), "{text}");
-        // Who was left out stays known after the end.
+        assert!(text.contains("continues     toy-0"), "{text}");
+        // Excluded agencies are still reported after the job ends.
         status.state = JobState::Done;
         status.sits_out.insert("va".to_owned(), "excluded".to_owned());
         assert!(status.section().to_string().contains("sits out      va: excluded"));
@@ -437,7 +438,7 @@ mod tests {
         assert_eq!(status.reason, "waiting for agencies with dataset toy:  [2Jnih ");
         assert_eq!(status.sits_out["va "], "late ");
         assert_eq!(JobStatus::from_afar(OLDER).unwrap().id, "toy-1");
-        // A job's file is taken over letter by letter: a value with other letters is another group.
+        // The job file is preserved exactly, because changing a character in a value would name a different group.
         let file = r#""specification":"a = \"\u0645\u200c\"\n\u001b","id""#;
         let status = JobStatus::from_afar(&OLDER.replacen("\"id\"", file, 1)).unwrap();
         assert_eq!(status.specification.unwrap(), "a = \"\u{645}\u{200c}\"\n ");

@@ -52,7 +52,7 @@ impl StoredJob {
         self.spec.get_or_init(|| parse(&self.row)).as_ref().map_err(Clone::clone)
     }
 
-    /// Whether the job asks a question. A damaged job counts as none; access checks must use [`Self::spec`].
+    /// Whether the job is a query. Returns false for a damaged job; access checks must use [`Self::spec`].
     pub fn is_known_question(&self) -> bool {
         self.spec().is_ok_and(JobSpec::is_question)
     }

@@ -1,7 +1,7 @@
-//! Moves the record, sums and model of a finished job into a folder of evidence, and back.
+//! Moves the log, sums and model of a finished job into a folder of evidence, and back.
 //!
-//! The folder is what `aggregator job export` writes, plus `job.json`. It is verified as an auditor would verify it before
-//! anything is removed. The model is not stored, because replaying the sums rebuilds it byte for byte. Only
+//! The folder is what `aggregator job export` writes, plus `job.json`. It is verified as an auditor would verify it
+//! before anything is removed. The model is not stored, because replaying the sums rebuilds it byte for byte. Only
 //! evidence that does not verify gets a copy of the last certified state.
 
 use std::fs::{self, File};
@@ -54,7 +54,7 @@ pub async fn archive(
 ) -> anyhow::Result<Archived> {
     check(job)?;
     let successors = store.successors(&job.id).await?.join(", ");
-    ensure!(successors.is_empty(), "its model is the start of {successors}: archive that first");
+    ensure!(successors.is_empty(), "its model is the starting point of {successors}: archive that first");
     let folder = std::path::absolute(out.join(&job.id))?;
     tributary_files::create_folder(&folder)?;
     let record_length = store.record_length(&job.id).await?;
@@ -84,21 +84,21 @@ pub async fn archive(
         .with_context(|| format!("writing {}", folder.display()))?;
     let json = serde_json::to_string(&summary)?;
     let is_removed = store.archive_job(&job.id, record_length, &json, summary.at).await?;
-    ensure!(is_removed, "it changed while it was archived: try again");
+    ensure!(is_removed, "it changed while it was being archived: try again");
     let head = summary.head.map(|head| format!("{}:{}", head.length, head.hash));
     let event = Act::JobArchived { job: job.id.clone(), folder: summary.folder, head };
     actor.note(store, event).await?;
     Ok(Archived { folder, defect })
 }
 
-/// Checks what can be known from a job's row about whether it can be archived.
+/// Checks the conditions for archiving that depend only on the job's row.
 ///
 /// # Errors
-/// Why it cannot.
+/// With the reason why the job cannot be archived.
 pub fn check(job: &StoredJob) -> anyhow::Result<()> {
-    ensure!(job.archive.is_none(), "it is archived already");
+    ensure!(job.archive.is_none(), "it is already archived");
     let is_over = matches!(job.state, JobState::Done | JobState::Failed);
-    ensure!(is_over, "it is {}: wait for its end, or cancel it", job.state);
+    ensure!(is_over, "it is {}: wait for it to end, or cancel it", job.state);
     let is_name = Path::new(&job.id).file_name().is_some_and(|name| name == job.id.as_str());
     ensure!(is_name, "its identifier cannot be the name of a folder");
     Ok(())
@@ -119,7 +119,7 @@ pub async fn unarchive(
     let summary = summary.with_context(|| format!("job {id} is not archived"))?;
     if let Some(earlier) = &job.from_job {
         let earlier = job_names::job(&View::whole(store), earlier).await?;
-        require_data(&earlier).context("the job from whose model it goes on has to come first")?;
+        require_data(&earlier).context("the job whose model it continues must be restored first")?;
     }
     if let Some(manifest) = &job.manifest {
         let head = summary.head.context("its evidence was incomplete when it was archived")?;
@@ -132,7 +132,7 @@ pub async fn unarchive(
         let replay = replay(run.clone()).await?;
         ensure!(
             replay.job.text() == manifest && replay.record.head == head,
-            "{} is not the evidence that was archived of job {id}",
+            "{} is not the archived evidence of job {id}",
             folder.display()
         );
         ensure!(store.begin_unarchive(id).await?, "job {id} is not archived");
@@ -149,7 +149,7 @@ pub async fn unarchive(
     Ok(actor.note(store, Act::JobUnarchived { job: id.clone() }).await?)
 }
 
-/// Refuses a folder whose record has entries that the state lacks, as after the restore of an older backup.
+/// Refuses a folder whose job log has entries that the state lacks, as after the restore of an older backup.
 async fn check_earlier_record(store: &Store, job: &StoredJob, folder: &Path) -> anyhow::Result<()> {
     let path = folder.join(RECORD);
     let earlier = tributary_files::if_there(fs::read(&path));
@@ -166,8 +166,8 @@ async fn check_earlier_record(store: &Store, job: &StoredJob, folder: &Path) -> 
     Ok(())
 }
 
-/// Writes and verifies the evidence beside `folder`, and then moves it there. Returns the end of its record, or its defect
-/// if `allow_incomplete` is set.
+/// Writes and verifies the evidence beside `folder`, and then moves it there. Returns the head of the job log, or its
+/// defect if `allow_incomplete` is set.
 async fn place_evidence(
     store: &Store,
     job: &StoredJob,
@@ -253,7 +253,7 @@ async fn verify(store: &Store, job: &StoredJob, folder: &Path) -> anyhow::Result
     let replay = replay(RunDir::at(folder)).await?;
     match store.state(&job.id).await {
         Err(StoreError::BadObject { .. }) => {}
-        stored => ensure!(stored? == final_state(&replay)?, "it does not lead to the stored model"),
+        stored => ensure!(stored? == final_state(&replay)?, "it does not reproduce the stored model"),
     }
     Ok(replay)
 }

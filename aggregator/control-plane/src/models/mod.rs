@@ -1,4 +1,4 @@
-//! What a job leaves behind: models, evidence, signed releases, lineage and fairness results.
+//! Job results: models, evidence, signed releases, lineage and fairness results.
 
 pub mod archive;
 pub mod export;

@@ -1,6 +1,6 @@
-//! The job from whose model another one goes on, as the store has it, with its newest certified state.
+//! Loads a job's predecessor, the job whose model it continues, with its newest certified state.
 //!
-//! Whether the two fit together is for `tributary-job` to say, and every agency asks it again.
+//! `tributary-job` decides whether the two jobs are compatible, and every agency checks that again.
 
 use bytes::Bytes;
 use tributary_job::model::start::fits;
@@ -13,7 +13,7 @@ use crate::jobs::{StoredJob, job_names};
 use crate::models::fairness;
 use crate::view::View;
 
-/// Folder of the evidence in which it lies.
+/// The subfolder of a job's evidence that holds its predecessor's files.
 const FOLDER: &str = "start";
 
 /// A job that is over, with a certified state.
@@ -29,7 +29,7 @@ pub struct Predecessor {
     pub certificate: Vec<u8>,
 }
 
-/// Whether a new job can go on from this one, without a look at its state, which may be large.
+/// Checks that a new job can continue the job `id`, without loading its possibly large state.
 ///
 /// # Errors
 /// [`OperationError::Unknown`] and [`OperationError::Refused`] with the reason.
@@ -44,10 +44,10 @@ pub async fn check(store: &Store, id: &str, spec: &JobSpec) -> Result<(), Operat
 }
 
 impl Predecessor {
-    /// Reads it.
+    /// Loads the job `id` with its certified state.
     ///
     /// # Errors
-    /// As [`check`]; whether it fits is not asked here.
+    /// As [`check`], except that compatibility is not checked.
     pub async fn load(store: &Store, id: &str) -> Result<Self, OperationError> {
         let job = over(store, id).await?;
         let state = store.state(id).await?.ok_or_else(|| nothing(id))?;
@@ -55,7 +55,7 @@ impl Predecessor {
         Ok(Self { job: read(&job)?, round, state: state.bytes.into(), certificate })
     }
 
-    /// As the next job's manifest names it.
+    /// Returns the reference to this job for the next job's manifest.
     ///
     /// # Errors
     /// If what is stored cannot be read.
@@ -66,16 +66,16 @@ impl Predecessor {
     /// The model that the next job begins with.
     ///
     /// # Errors
-    /// If the two do not fit together, or what is stored does not.
+    /// If the jobs are incompatible, or the stored data is inconsistent.
     pub fn model(&self, next: &Manifest) -> Result<StartModel, StartError> {
         Origin::of(next, self.job.text().as_bytes(), &self.certificate)?.model(&self.state)
     }
 }
 
-/// What the next job's evidence holds of it beside its state: paths and contents.
+/// Returns the paths and contents of the predecessor's manifest and certificate for the next job's evidence.
 ///
 /// # Errors
-/// As [`check`]; whether it fits is not asked here.
+/// As [`check`], except that compatibility is not checked.
 pub async fn documents(store: &Store, id: &str) -> Result<[(String, Vec<u8>); 2], OperationError> {
     let job = over(store, id).await?;
     let certificate = store.state_certificate(id).await?.ok_or_else(|| nothing(id))?;
@@ -83,7 +83,7 @@ pub async fn documents(store: &Store, id: &str) -> Result<[(String, Vec<u8>); 2]
     Ok([(path("manifest.json"), manifest), (path("certificate.bin"), certificate)])
 }
 
-/// Where a file of it lies in the next job's evidence.
+/// Returns the path of a predecessor's file within the next job's evidence.
 pub fn path(name: &str) -> String {
     format!("{FOLDER}/{name}")
 }
@@ -95,18 +95,18 @@ async fn over(store: &Store, id: &str) -> Result<StoredJob, OperationError> {
         return Ok(job);
     }
     Err(OperationError::Refused(format!(
-        "job {id} is {}: another one goes on from its model only once it is over (`aggregator job cancel` ends it)",
+        "job {id} is {}: another job can continue from its model only after it has ended (`aggregator job cancel` ends it)",
         job.state
     )))
 }
 
 fn nothing(id: &str) -> OperationError {
     OperationError::Refused(format!(
-        "job {id} has no certified round, and so no model to go on from: submit the new job without it"
+        "job {id} has no certified round, and so no model to continue from: submit the new job without it"
     ))
 }
 
-/// The job of a stored manifest.
+/// Parses a stored job's manifest.
 pub(crate) fn read(job: &tributary_store::Job) -> Result<Job, OperationError> {
     let text = job.manifest.as_deref().ok_or_else(|| nothing(&job.id))?;
     Job::from_canonical(text).map_err(|e| OperationError::Refused(format!("job {}: {e}", job.id)))

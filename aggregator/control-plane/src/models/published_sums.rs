@@ -1,12 +1,12 @@
-//! The published sums of a job's rounds that measure, and the state that follows from them alone.
+//! The published sums of a job's evaluation and fairness rounds, and the partial state that they determine.
 
 use tributary_job::evaluation::Keep;
 use tributary_job::model::history::{Best, Evaluations};
 use tributary_job::{ModelState, Normalisation, Operation, Plan};
 use tributary_store::{Store, StoreError};
 
-/// A state after so many rounds without its numbers. A card asks it for rounds, evaluations and the sums about groups
-/// alone.
+/// Builds the state after `completed` rounds, without parameters. A model card needs only its round count, evaluations
+/// and fairness sums.
 pub fn outline(
     plan: &Plan,
     completed: u32,
@@ -53,7 +53,7 @@ pub async fn evaluation_sums(
     published(store, job, plan, Operation::measures).await
 }
 
-/// Those of its rounds that compare groups of people.
+/// Loads the published sums of a job's fairness rounds so far.
 ///
 /// # Errors
 /// From the store.
@@ -65,7 +65,7 @@ pub async fn fairness_sums(
     published(store, job, plan, Operation::compares_groups).await
 }
 
-/// Published sums of a job's rounds so far whose kind is meant.
+/// Loads the published sums of a job's rounds whose operation satisfies `is_selected`.
 ///
 /// # Errors
 /// From the store.

@@ -1,4 +1,4 @@
-//! Certificates that are about to end: of members, of the authority, of the web pages. The service renews its own.
+//! Finds expiring certificates of members, the authority and the portal. The service renews its own.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,10 +13,10 @@ use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::identity::authorities::Authorities;
 
-/// Replacing the authority takes every member's part.
+/// Warning period for the authority. It is long because a rotation involves every member.
 const OF_AUTHORITY: Duration = Duration::from_secs(90 * 24 * 3600);
 
-/// A person's certificate that lasts no longer is meant to end: they sign in again.
+/// A user's certificate with at most this lifetime causes no warning, because the user simply signs in again.
 const SIGN_IN: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The party that a certificate identifies.
@@ -24,7 +24,7 @@ const SIGN_IN: Duration = Duration::from_secs(7 * 24 * 3600);
 pub enum Holder {
     /// An agency, or a person as role and name.
     Member(String),
-    /// The web pages.
+    /// The portal.
     Portal,
     /// The federation's certificate authority.
     Authority,
@@ -43,15 +43,15 @@ impl fmt::Display for Holder {
 /// When a certificate expires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Expiry {
-    /// Whose it is.
+    /// The certificate's holder.
     pub holder: Holder,
-    /// Unix seconds.
+    /// The expiry, in Unix seconds.
     pub ends: i64,
-    /// Whether it is so close to its end that a notice is sent.
+    /// Whether the expiry is close enough for a notification.
     pub is_due: bool,
 }
 
-/// An entry for each certificate whose renewal is due.
+/// Returns an audit event for each certificate whose renewal is due.
 pub(super) async fn ending(
     dir: &DataDir,
     config: &Config,
@@ -66,7 +66,7 @@ pub(super) async fn ending(
     Ok(due.map(entry).collect())
 }
 
-/// The newest valid certificate of each member, and those of the web pages and the authority. A file that cannot be read
+/// The newest valid certificate of each member, and those of the portal and the authority. A file that cannot be read
 /// is left out: the code that uses it reports the error.
 ///
 /// # Errors

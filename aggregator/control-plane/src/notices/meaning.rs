@@ -1,12 +1,12 @@
-//! Which entries of the aggregator's own record are news to people, under which word of `[[follow]] only`, and in which
-//! sentence. Names and reasons in it are whoever's they are.
+//! Maps audit events to notifications: their kind for `[[follow]] only`, and their text. Names and reasons in the text
+//! are untrusted input.
 
 use tributary_daemon::follow::Meaning;
 use tributary_ledger::Entry;
 use tributary_wire::reasons::{EndReason, released};
 use tributary_wire::session::StudyAnswer;
 
-/// What an entry says to people.
+/// Returns the notification kind and text of an audit event.
 pub fn of(entry: &Entry) -> Meaning {
     let said =
         |field: &str| entry.body.get(field).and_then(|text| text.as_str()).unwrap_or_default();
@@ -21,33 +21,33 @@ pub fn of(entry: &Entry) -> Meaning {
         }
         "job-ended" => ("failed", format!("job {job} has failed: {reason}")),
         "access-requested" => {
-            ("study-requested", format!("{by} asks for access to {dataset}: study {study}"))
+            ("study-requested", format!("{by} requests access to {dataset}: study {study}"))
         }
         "access-decided" if said("answer") == StudyAnswer::Approved.as_str() => {
             ("study-approved", format!("{agency} has approved study {study}"))
         }
         "access-decided" => (
             "study-declined",
-            format!("{agency} has declined study {study}, or taken its approval back"),
+            format!("{agency} has declined study {study}, or withdrawn its approval"),
         ),
         "revoked" => ("revoked", format!("{by} has revoked {}", said("target"))),
         "role-ended" => ("revoked", format!("{} has lost that role", said("member"))),
         "dataset-withdrawn" => (
             "withdrawn",
             format!(
-                "{agency} has withdrawn {dataset}; `aggregator lineage --dataset` names the models that have seen it"
+                "{agency} has withdrawn {dataset}; `aggregator lineage --dataset` lists the models trained on it"
             ),
         ),
         "certificate-ends" => (
             "certificate-ends",
-            format!("the certificate of {} ends at {}", said("whose"), said("ends")),
+            format!("the certificate of {} expires at {}", said("whose"), said("ends")),
         ),
         "agency-away" => {
-            ("agency-away", format!("{agency} has had no session since {}", said("since")))
+            ("agency-away", format!("{agency} has been disconnected since {}", said("since")))
         }
-        "agency-back" => ("agency-back", format!("{agency} is back")),
+        "agency-back" => ("agency-back", format!("{agency} has reconnected")),
         "enrolled" => ("enrolled", format!("{} has enrolled", said("member"))),
-        "model-released" => ("model-released", format!("{by} has taken the model of job {job}")),
+        "model-released" => ("model-released", format!("{by} has exported the model of job {job}")),
         other => return Meaning { kind: None, text: format!("{other}, by {by}") },
     };
     Meaning { kind: Some(kind), text }

@@ -1,7 +1,7 @@
-//! Somebody who calls: writes into the aggregator's own record what follows from the state, and tells the targets of
-//! `[[follow]]` what the record says.
+//! The background task that appends audit events derived from the state, and sends the audit log to the `[[follow]]`
+//! targets.
 //!
-//! It knows the store and not the hub, and holds up no round.
+//! It depends on the store but not on the hub, and never delays a round.
 
 pub mod certificates;
 pub mod meaning;
@@ -22,11 +22,11 @@ use crate::audit::{Actor, SERVICE};
 use crate::config::{Config, NOTICE_KINDS};
 use crate::data_dir::DataDir;
 
-/// Until the store is asked again after it could not answer.
+/// Delay before the start is retried after a store error.
 const UNREAD: Duration = Duration::from_secs(10);
 
-/// Does all of it, until it is dropped. That may be at any moment: whoever runs it next, here or in another process, goes on
-/// from the store. Two at a time write no entry twice, but both tell the targets.
+/// Runs the task until it is dropped, which is safe at any moment: the next run, in any process, resumes from the
+/// store. Two concurrent runs append no event twice, but both notify the targets.
 pub async fn run(
     dir: DataDir,
     config: Config,
@@ -34,12 +34,12 @@ pub async fn run(
     identity: Arc<Identity>,
     metrics: FollowMetrics,
 ) -> Infallible {
-    // First, so that a new target hears of what is found now.
+    // Start the follower first, so that a new target receives the events detected now.
     let _follower = loop {
         match start(&dir, &config, &store, &metrics).await {
             Ok(follower) => break follower,
             Err(error) => {
-                tracing::warn!(retry_in = ?UNREAD, "follow: nobody is told yet: {error:#}")
+                tracing::warn!(retry_in = ?UNREAD, "follow: notifications cannot start yet: {error:#}")
             }
         }
         tokio::time::sleep(UNREAD).await;
@@ -68,18 +68,18 @@ async fn start(
     Follower::start(Record(store.clone()), targets(dir, config)?, &sender(config), metrics).await
 }
 
-/// Who is to be told.
+/// Returns the configured notification targets.
 pub fn targets(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<Target>> {
     Target::all(&config.follow, &NOTICE_KINDS, dir.path()).map_err(anyhow::Error::msg)
 }
 
-/// How notices name this aggregator.
+/// Returns this aggregator's sender name in notifications.
 pub fn sender(config: &Config) -> Sender {
     let name = config.hosts.first().cloned().unwrap_or_default();
     Sender { program: "tributary-aggregator", name }
 }
 
-/// The aggregator's own record, as it is followed.
+/// The audit log as a source of notifications.
 #[derive(Clone)]
 pub struct Record(pub Store);
 

@@ -1,4 +1,4 @@
-//! What the state says gets one entry, whoever finds it and however often the search begins anew.
+//! Tests that each event is logged once, across processes and restarts.
 
 use std::time::Instant;
 
@@ -15,7 +15,7 @@ struct Scene {
     folder: tempfile::TempDir,
     store: Store,
     service: Actor,
-    /// Entries that were looked at.
+    /// The number of audit log entries read so far.
     read: u64,
 }
 
@@ -27,7 +27,7 @@ impl Scene {
         Self { folder, store, service, read: 0 }
     }
 
-    /// As after a start.
+    /// Creates a watcher without history, as after a restart.
     fn watch(&self) -> Watch {
         let config = Config::parse("listen = \"127.0.0.1:7443\"\nhosts = [\"here\"]\n").unwrap();
         Watch::new(
@@ -111,7 +111,7 @@ async fn what_a_crash_left_without_an_entry_gets_one_and_nothing_gets_two() {
         .unwrap();
     let ended =
         |job: &str| Act::JobEnded { job: job.into(), complete: true, reason: String::new() };
-    // The hub comes first with one, and too late with another.
+    // The hub logs one event before the watcher does, and another after it.
     scene.service.note(&store, ended("a")).await.unwrap();
     let (one, other) = (scene.watch(), scene.watch());
     tokio::try_join!(one.note_events(), other.note_events()).unwrap();
@@ -161,7 +161,7 @@ async fn what_lasts_is_noted_once_after_its_time_and_a_short_absence_never() {
     look(&mut watch, 600).await;
     assert_eq!(
         scene.news().await,
-        ["agency-away: nih has had no session since 1970-01-01T00:00:00Z"]
+        ["agency-away: nih has been disconnected since 1970-01-01T00:00:00Z"]
     );
     scene.connect(&["nasa"]).await;
     let mut watch = scene.watch();
@@ -171,9 +171,9 @@ async fn what_lasts_is_noted_once_after_its_time_and_a_short_absence_never() {
     scene.connect(&["nasa", "nih"]).await;
     look(&mut watch, 24 * DAY).await;
     look(&mut watch, 25 * DAY).await;
-    let ends = "certificate-ends: the certificate of nih ends at 1970-01-31T00:00:00Z";
-    assert_eq!(scene.news().await, [ends, "agency-back: nih is back"]);
-    // What is over is forgotten.
+    let ends = "certificate-ends: the certificate of nih expires at 1970-01-31T00:00:00Z";
+    assert_eq!(scene.news().await, [ends, "agency-back: nih has reconnected"]);
+    // Finished jobs are no longer tracked.
     let state = Some((JobState::Done, String::new()));
     scene.store.commit("a", &Commit { state, ..Commit::default() }).await.unwrap();
     look(&mut watch, 31 * DAY).await;

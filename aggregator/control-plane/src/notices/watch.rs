@@ -1,7 +1,7 @@
-//! Finds in the store what the record does not say yet: what has happened without an entry, as before a crash, and what has
-//! lasted long enough.
+//! Detects events that the audit log lacks: changes without an entry, for example after a crash, and conditions that
+//! have lasted long enough.
 //!
-//! Only since when something holds is in memory: after a start agencies get their time to come back.
+//! Only the start times of conditions are kept in memory, so after a restart agencies get the full delay to reconnect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -21,10 +21,11 @@ use crate::jobs::reasons;
 use crate::jobs::status::cannot_write;
 use crate::unix_now;
 
-/// How often the store is asked what has happened.
+/// Interval between polls for events.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Conditions take a row for each member: they are looked at as seldom as their times allow, but this often.
+/// Maximum interval between checks of conditions. A check reads a row per member, so it runs as rarely as the
+/// configured delays allow.
 const LONGEST_LOOK_SECONDS: u32 = 30;
 
 pub(super) struct Watch {
@@ -32,9 +33,9 @@ pub(super) struct Watch {
     config: Config,
     store: Store,
     service: Actor,
-    /// Conditions that hold, with their entries as they were first seen, and when that was.
+    /// The current conditions, each with its event and time when first observed.
     seen: BTreeMap<String, (Act, Instant)>,
-    /// Certified rounds of each open job at the last look.
+    /// Certified rounds of each open job at the last check.
     rounds: BTreeMap<String, u32>,
 }
 
@@ -54,14 +55,14 @@ impl Watch {
                 looked = self.note_conditions(now, unix_now()).await;
             }
             if let (Err(error), false) = (&looked, has_failed) {
-                tracing::warn!("the record gets its news later: {error}");
+                tracing::warn!("audit events will be appended later: {error}");
             }
             has_failed = looked.is_err();
             tokio::time::sleep(LOOK).await;
         }
     }
 
-    /// Ends of jobs, decisions about studies, withdrawals.
+    /// Logs job ends, study decisions and dataset withdrawals.
     pub(super) async fn note_events(&self) -> Result<(), StoreError> {
         let mut acts = Vec::new();
         for JobStanding { id, state, reason, reason_code, .. } in self.store.unnoted_ends().await? {
@@ -83,7 +84,8 @@ impl Watch {
         Ok(())
     }
 
-    /// Jobs that wait, agencies that are away or back, certificates that end. `unix` is `now` in Unix seconds.
+    /// Logs waiting jobs, disconnected or reconnected agencies, and expiring certificates. `unix` is `now` in Unix
+    /// seconds.
     pub(super) async fn note_conditions(
         &mut self,
         now: Instant,
@@ -106,7 +108,7 @@ impl Watch {
                 continue;
             }
             let (first, since) = self.seen.remove(&subject).unwrap_or_else(|| (act.clone(), now));
-            // Why a job waits now, and since when an agency is away.
+            // Log a job's current wait reason, but an agency's original disconnection time.
             let (seconds, told) = match act {
                 Act::JobWaits { .. } => (self.config.notices.waits_seconds, act),
                 Act::AgencyAway { .. } => (self.config.notices.away_seconds, first.clone()),
@@ -130,8 +132,8 @@ impl Watch {
         Ok(())
     }
 
-    /// The entries for jobs that get no further. A job that has certified a round since the last look does not wait, whatever
-    /// it is doing at this moment.
+    /// Returns events for jobs that make no progress. A job that has certified a round since the last check does not
+    /// count as waiting.
     async fn waiting_jobs(&mut self) -> Result<Vec<Act>, StoreError> {
         let (jobs, stalled) = (self.store.unheld_jobs().await?, self.store.stalled_jobs().await?);
         let (before, mut acts) = (std::mem::take(&mut self.rounds), Vec::new());
@@ -148,7 +150,7 @@ impl Watch {
     }
 }
 
-/// The entry for a job that gets no further at the moment. `stalled` is why it cannot store a round, if that is so.
+/// Returns the event for a job that is blocked now. `stalled` is the reason, if any, why it cannot store a round.
 fn waiting(job: JobStanding, progress: Option<Progress>, stalled: Option<&String>) -> Option<Act> {
     if job.state == JobState::Waiting {
         return Some(Act::JobWaits { job: job.id, stage: "queue", reason: job.reason });
@@ -163,7 +165,7 @@ fn waiting(job: JobStanding, progress: Option<Progress>, stalled: Option<&String
         (Some(PauseReason::NotAccepted { .. }), _) => "agencies have yet to accept it",
         (Some(PauseReason::AgenciesBusy { .. }), _) => "agencies are busy with other jobs",
         (Some(PauseReason::TooFewAgencies { .. }), _) => "too few agencies take part",
-        // These end by themselves. If the job that has the turn gets no further, that one has the entry.
+        // These pauses end automatically. If the job that holds the turn stalls, the event is logged for that job.
         (Some(PauseReason::Turn | PauseReason::NextAttempt | PauseReason::Handover) | None, _) => {
             return None;
         }

@@ -12,7 +12,7 @@ use crate::studies::{self, Standing};
 use crate::unix_now;
 use crate::view::View;
 
-/// A question that ends within so many seconds is not mailed, because its author is still waiting for it.
+/// A query that finishes within this many seconds is not mailed, because its author is still waiting for it.
 const QUICK_QUESTION_SECONDS: i64 = 60;
 
 /// The answers that decide a study.
@@ -77,7 +77,7 @@ async fn about_study(
     let status = match studies::status(view, hash).await {
         Ok(status) if !status.is_over => status,
         Err(OperationError::Store(error)) => return Err(error),
-        // The study is over, behind a wall, or a project's charter.
+        // The study has ended, is hidden by project isolation, or is a project's charter.
         _ => return Ok(None),
     };
     let Some(own) = status.agencies.iter().find(|one| one.agency == agency) else {

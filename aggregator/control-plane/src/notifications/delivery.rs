@@ -125,7 +125,7 @@ impl<'a> Delivery<'a> {
         match &sent {
             Ok(()) => {}
             Err(MailError::Temporary(problem)) => {
-                tracing::warn!(%member, ?problem, "a mail is tried again later");
+                tracing::warn!(%member, ?problem, "mail delivery will be retried");
                 self.paused.insert(member.to_owned(), Instant::now() + RETRY_PAUSE);
             }
             Err(MailError::Refused(problem)) => {

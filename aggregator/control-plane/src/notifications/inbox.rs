@@ -101,7 +101,7 @@ pub async fn change(
             );
         }
         if !is_mail_address(address) {
-            return wrong("address", "write one plain address, such as ada@example.gov");
+            return wrong("address", "enter one plain address, such as ada@example.gov");
         }
         if !store.request_address(member, address, now, (now - DAY, MAX_ADDRESSES_PER_DAY)).await? {
             let problem = format!(
@@ -157,7 +157,7 @@ impl MailStatus {
             None => "You get no mail, because you have no confirmed address.".to_owned(),
         };
         match &self.pending_address {
-            Some(pending) => format!("{state} A code to confirm {pending} is mailed there."),
+            Some(pending) => format!("{state} A confirmation code is being sent to {pending}."),
             None => state,
         }
     }

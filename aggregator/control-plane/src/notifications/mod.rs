@@ -1,7 +1,7 @@
-//! Tells people when their own study is decided or their own job ends: in a list, and by mail.
+//! Notifies users, in a list and by mail, when their study is decided or their job ends.
 //!
-//! Project walls are checked when a notification is made, when it is listed and when it is mailed, so a person who has left
-//! a project hears nothing more of it.
+//! Project isolation is checked when a notification is created, listed and mailed, so a user who has left a project
+//! receives nothing more about it.
 
 mod collector;
 mod delivery;
@@ -23,7 +23,7 @@ use crate::config::Config;
 use crate::membership::current_roles;
 use crate::view::{LOCAL, View};
 
-/// Time between two looks at the store.
+/// Interval between polls of the store.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Background task that makes notifications and mails them, until it is dropped. All of its state is in the store.
@@ -52,7 +52,7 @@ pub async fn run(store: &Store, config: &Config, mailer: Option<Mailer>) -> Infa
 /// Logs a failure unless the last pass failed too, and waits for the next pass.
 async fn log_first_failure(done: Result<(), impl std::fmt::Display>, has_failed: &mut bool) {
     if let (Err(error), false) = (&done, *has_failed) {
-        tracing::warn!("people are notified later: {error}");
+        tracing::warn!("notifications will be retried: {error}");
     }
     *has_failed = done.is_err();
     tokio::time::sleep(POLL_INTERVAL).await;
@@ -70,7 +70,7 @@ async fn has_access(store: &Store, config: &Config, submitter: &str) -> Result<b
     Ok(current_roles(store, config.sign_in.as_ref(), &account).await?.contains(&role))
 }
 
-/// A person's notifications that no wall hides from them now, the newest first.
+/// Returns the user's notifications that project isolation currently allows, newest first.
 async fn visible(store: &Store, member: &str) -> Result<Vec<Notification>, StoreError> {
     let (mut all, view) = (store.notifications(member).await?, View::of_submitter(store, member));
     let (unseen, hidden) = (view.unseen_projects().await?, view.hidden_datasets().await?);

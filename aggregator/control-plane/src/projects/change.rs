@@ -1,6 +1,6 @@
-//! What operators do about projects: make one, change who is in it, close it. Who may do it was decided before.
+//! Creates projects, changes their members and closes them. Callers are authorised before they reach this module.
 //!
-//! Each takes several writes, and whoever was interrupted does the same again.
+//! Each operation takes several writes, and can be repeated after an interruption.
 
 use tributary_job::catalogue::{Asked, study_digest};
 use tributary_store::{Store, StoreError, StoredProject, StoredStudy};
@@ -16,10 +16,10 @@ use crate::project_file::{GROUP, Kept, Project, check_members};
 use crate::unix_now;
 use crate::view::View;
 
-/// Does it for `who`, role and name; returns what they should know.
+/// Applies a change on behalf of `who`, a role and name, and returns notes for that user.
 ///
 /// # Errors
-/// [`OperationError::Invalid`] for mistakes, [`OperationError::Unknown`] for a project or a member that there is not,
+/// [`OperationError::Invalid`] for invalid input, [`OperationError::Unknown`] for an unknown project or member, and
 /// [`OperationError::Refused`] for a name that is taken.
 pub async fn change(
     store: &Store,
@@ -52,7 +52,7 @@ async fn create(
     let mut notes = Vec::new();
     if store.put_project(&name, &text, &members).await? {
         notes.extend(strangers(store, &members).await?);
-        tracing::info!(project = %name, %who, "a project is made");
+        tracing::info!(project = %name, %who, "project created");
         actor.note(store, Act::ProjectCreated { project: name.clone(), members }).await?;
     } else {
         let is_it = |stored: &StoredProject| stored.name == name && stored.closed_at.is_none();
@@ -60,11 +60,11 @@ async fn create(
         let earlier = earlier.as_ref().map(Kept::of).transpose()?;
         kept = earlier.filter(|earlier| earlier.project == kept.project).ok_or_else(|| {
             OperationError::Refused(format!(
-                "name: there is or was another project {name}, and agencies count by the name: choose another one"
+                "name: there is or was another project {name}, and agencies track spending by project name: choose another one"
             ))
         })?;
         notes.push(
-            "note: it was there already; `aggregator project add` changes members".to_owned(),
+            "note: the project already exists; `aggregator project add` changes members".to_owned(),
         );
     }
     for text in kept.project.charters(&kept.asked).map_err(OperationError::Invalid)? {
@@ -91,20 +91,20 @@ async fn members(
 ) -> Result<Vec<String>, OperationError> {
     let before = status(&View::whole(store), name).await?.project.members;
     let mut all = before.clone();
-    // A slip of the finger must not pass for somebody's leaving.
+    // A mistyped name must not look like a successful removal.
     if let Some(other) = removed.iter().find(|member| !all.contains(member)) {
         let groups =
             store.groups_of(other).await?.into_iter().map(|group| format!("{GROUP}{group}"));
         let groups: Vec<String> = groups.filter(|group| all.contains(group)).collect();
         if !groups.is_empty() {
             return Err(OperationError::Refused(format!(
-                "{other} is in {name} through {}: take them out of that at the provider, remove the group here, or run \
-                 `aggregator role revoke {other}`",
+                "{other} is in {name} through {}: remove them from that group at the identity provider, remove the \
+                 group here, or run `aggregator role revoke {other}`",
                 groups.join(", ")
             )));
         }
         return Err(OperationError::Unknown(format!(
-            "{other} is no member of {name} by that name; `aggregator project show {name}` lists them"
+            "{other} is not a member of {name} by that name; `aggregator project show {name}` lists them"
         )));
     }
     all.extend(added.iter().cloned());
@@ -112,7 +112,8 @@ async fn members(
     check_members(&all).map_err(OperationError::Invalid)?;
     let leaving = Leaving { before: &before, after: &all };
     let who = format!("its submitter's leaving project {name}");
-    // Before, because nobody can be removed twice after an interruption; and after, for what has come meanwhile.
+    // End the work before the change, because a removal cannot be repeated after an interruption, and again afterwards
+    // for work submitted in between.
     let mut ended = end_work(store, name, Some(&leaving), &who, actor).await?;
     store.change_members(name, &added, &removed).await?;
     let late = end_work(store, name, Some(&leaving), &who, actor).await?;
@@ -122,15 +123,15 @@ async fn members(
     for (what, all) in [("jobs", ended.jobs), ("studies", ended.studies)] {
         if !all.is_empty() {
             let all = all.join(", ");
-            notes.push(format!("note: these {what} of those who have left are ended: {all}"));
+            notes.push(format!("note: these {what} of the removed members have ended: {all}"));
         }
     }
-    tracing::info!(project = %name, "the members of a project are changed");
+    tracing::info!(project = %name, "project members changed");
     actor.note(store, Act::ProjectChanged { project: name.to_owned(), added, removed }).await?;
     Ok(notes)
 }
 
-/// Ends its jobs and its studies, too. Members go on seeing what it has found.
+/// Closes a project and ends its jobs and studies. Members can still see its results.
 async fn close(store: &Store, name: &str, actor: &Actor) -> Result<Vec<String>, OperationError> {
     let (project, at) = (status(&View::whole(store), name).await?.project, unix_now());
     if store.close_project(name, at).await? {
@@ -144,12 +145,12 @@ async fn close(store: &Store, name: &str, actor: &Actor) -> Result<Vec<String>, 
         notes.push(format!("note: these jobs have ended with it: {}", ended.join(", ")));
     }
     if project.hide_datasets {
-        notes.push("note: it hides its datasets in the catalogue no more".to_owned());
+        notes.push("note: its datasets are no longer hidden in the catalogue".to_owned());
     }
     Ok(notes)
 }
 
-/// A note about those of these people who have no access.
+/// Returns a note on those members who are not enrolled users.
 async fn strangers(store: &Store, members: &[String]) -> Result<Option<String>, StoreError> {
     let known = store.persons().await?;
     let is_known = |member: &String| {
@@ -158,6 +159,6 @@ async fn strangers(store: &Store, members: &[String]) -> Result<Option<String>, 
     };
     let others: Vec<&str> = members.iter().filter(|m| !is_known(m)).map(String::as_str).collect();
     Ok((!others.is_empty()).then(|| {
-        format!("note: nobody has access yet as {}; whoever gets it is a member", others.join(", "))
+        format!("note: no user has access yet as {}; membership starts when access is granted", others.join(", "))
     }))
 }

@@ -1,5 +1,5 @@
-//! Jobs and studies that name a project: what the aggregator can tell before any agency is asked. Agencies check for
-//! themselves, but for who is a member.
+//! Checks jobs and studies against their project before any agency is asked. Agencies repeat these checks, except for
+//! membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,11 +11,11 @@ use super::{ProjectStatus, status};
 use crate::error::OperationError;
 use crate::view::{HiddenDatasets, View};
 
-/// Checks that a job may name its project, or none; what its submitter should know.
+/// Checks a job against its project, or against hidden datasets if it has none. Returns notes for the submitter.
 ///
 /// # Errors
-/// [`OperationError::Unknown`] for a project or a dataset that the submitter does not see, [`OperationError::Refused`] for
-/// a project that is over, [`OperationError::Invalid`] for one that does not cover the job.
+/// [`OperationError::Unknown`] for a project or a dataset that the submitter does not see, [`OperationError::Refused`]
+/// for a project that is over, [`OperationError::Invalid`] for one that does not cover the job.
 pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, OperationError> {
     let Some(name) = &spec.project else {
         return seen_holders(view, &spec.dataset, &spec.agencies).await.map(|_| Vec::new());
@@ -23,7 +23,7 @@ pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, Opera
     let project = covering(view, name, &spec.dataset, &spec.agencies).await?;
     if !spec.privacy.mode.is_private() {
         return Err(OperationError::Invalid(format!(
-            "project {name} allows epsilon {} at most, and a job of mode \"none\" has no epsilon that could be below it",
+            "project {name} allows epsilon {} at most, and a job of mode \"none\" has no finite epsilon",
             project.project.epsilon
         )));
     }
@@ -36,8 +36,9 @@ pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, Opera
     Ok(if missing.is_empty() { Vec::new() } else { vec![note] })
 }
 
-/// The same for a study. One that names no agencies gets those of its project, or those that its requester sees if not all
-/// datasets are seen: no other hears of it. It ends with its project at the latest.
+/// Checks a study against its project, and limits its end date to the project's. A study without agencies gets the
+/// project's agencies or, if some datasets are hidden, those visible to the requester, so that no other agency receives
+/// it.
 ///
 /// # Errors
 /// As [`check_job`].
@@ -47,7 +48,7 @@ pub async fn check_study(view: &View, mut study: Study) -> Result<Study, Operati
         if study.agencies.is_empty() {
             study.agencies = project.project.agencies;
         }
-        // Days in this form are in the order of their letters.
+        // ISO dates sort correctly as strings.
         study.until = study.until.min(project.project.until);
     } else if let Some(seen) = seen_holders(view, &study.dataset, &study.agencies).await?
         && study.agencies.is_empty()
@@ -88,12 +89,12 @@ async fn covering(
     let status = status(view, name).await?;
     let project = &status.project;
     if status.is_over {
-        let problem = format!("project {name} is over ({}): ask an operator", status.in_short());
+        let problem = format!("project {name} has ended ({}): ask an operator", status.in_short());
         return Err(OperationError::Refused(problem));
     }
     if !project.datasets.iter().any(|own| own == dataset) {
         let own = project.datasets.join(", ");
-        let problem = format!("project {name} has {own} alone");
+        let problem = format!("project {name} covers only {own}");
         return Err(OperationError::InvalidField { field: "dataset", problem, option: None });
     }
     if let Some(other) = agencies.iter().find(|agency| !project.has(agency, dataset)) {
@@ -105,8 +106,8 @@ async fn covering(
     Ok(status)
 }
 
-/// The agencies that have a dataset, for whoever does not see all datasets; `None` for others. They name only those that
-/// they see: a hidden one is refused as one that is not there.
+/// Returns the agencies with a visible copy of the dataset, or `None` if nothing is hidden from the viewer. Naming a
+/// hidden dataset gives the same error as naming a nonexistent one.
 async fn seen_holders(
     view: &View,
     dataset: &str,
@@ -120,7 +121,7 @@ async fn seen_holders(
     seen.sort();
     match named.iter().find(|agency| !seen.contains(agency)) {
         Some(agency) => Err(OperationError::Unknown(format!(
-            "{agency} has no dataset {dataset} on offer; `aggregator catalogue search` shows what there is"
+            "{agency} does not offer a dataset {dataset}; `aggregator catalogue search` lists the available datasets"
         ))),
         None => Ok(Some(seen)),
     }

@@ -1,5 +1,5 @@
-//! Ending the open jobs and studies of a project: all with the project, or those of people who leave it and could not end
-//! them any more.
+//! Ends a project's open jobs and studies: all of them when it closes, or those of removed members, who could no longer
+//! end them.
 
 use tributary_job::catalogue::Study;
 use tributary_store::{JobState, Store, StoreError};
@@ -17,7 +17,7 @@ pub(super) struct Leaving<'a> {
     pub(super) after: &'a [String],
 }
 
-/// What has been ended, by the names that lists have.
+/// The identifiers of the jobs and studies that were ended.
 #[derive(Default)]
 pub(super) struct Ended {
     pub(super) jobs: Vec<String>,
@@ -25,7 +25,7 @@ pub(super) struct Ended {
 }
 
 impl Leaving<'_> {
-    /// Whether a submitter loses the project by it. Operators work in any project.
+    /// Whether the change removes a submitter's access. Operators have access to every project.
     async fn takes(&self, store: &Store, submitter: &str) -> Result<bool, StoreError> {
         if matches!(submitter.parse::<Member>(), Ok(Member::Person(Role::Operator, _))) {
             return Ok(false);
@@ -38,7 +38,8 @@ impl Leaving<'_> {
     }
 }
 
-/// Ends the work of those who are `leaving`, or else all with the charters. Jobs read "cancelled by `who`".
+/// Ends the work of the members that `leaving` removes or, without it, all work and the charters. The jobs' reason is
+/// "cancelled by `who`".
 pub(super) async fn end_work(
     store: &Store,
     name: &str,
@@ -68,7 +69,7 @@ pub(super) async fn end_work(
         {
             continue;
         }
-        // The end of the project is one line of the record for all.
+        // Closing a project is one audit event that covers all its studies.
         if store.close_study(&stored.hash, at).await? && leaving.is_some() {
             let study = hex::encode(stored.hash);
             ended.studies.push(study.chars().take(studies::SHORT).collect());

@@ -1,7 +1,7 @@
-//! Projects: people who work together on datasets of agencies that have joined, and whose work others do not see.
+//! Projects: groups of users who work on the datasets of participating agencies, and whose work is hidden from others.
 //!
-//! Agencies are asked by a charter for each dataset, which goes the way of studies. Who sees what is for [`crate::view`] to
-//! say; here are the projects that a view shows.
+//! Agencies join by approving a charter for each dataset, which is handled like a study. [`crate::view`] decides
+//! visibility; this module returns the projects in a view.
 
 mod change;
 mod check;
@@ -21,7 +21,7 @@ pub use change::change;
 pub use check::{check_job, check_study, hidden_from};
 pub use status::{ProjectStatus, choose, named};
 
-/// All projects by name, with what agencies say to them.
+/// Returns all visible projects by name, with the agencies' decisions.
 ///
 /// # Errors
 /// From the store.
@@ -60,7 +60,8 @@ pub async fn status(view: &View, name: &str) -> Result<ProjectStatus, OperationE
     named(&all(view).await?, name).cloned()
 }
 
-/// Under which name a project's charters are kept: they do not end with the access of the operator who made it.
+/// Returns the submitter name of a project's charters. It is not the creator's, so that they survive that operator's
+/// revocation.
 fn submitter(project: &str) -> String {
     format!("project/{project}")
 }

@@ -1,7 +1,6 @@
-//! Where a project stands: who is in it and which agencies have joined, for people and as JSON. And which project is meant
-//! where nobody names one.
+//! A project's status as text and JSON, and the choice of a default project.
 //!
-//! Must not know: the store and the connections.
+//! This module must stay independent of the store and of connections.
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
@@ -20,18 +19,18 @@ use crate::text::clean;
 pub struct ProjectStatus {
     /// The project, with the members that it has now.
     pub project: Project,
-    /// Whether the one who looks is one of them.
+    /// Whether the viewer is a member.
     pub is_member: bool,
     /// Whether its last day is over, or it is closed.
     pub is_over: bool,
     /// The day on which it was closed.
     pub closed_on: Option<String>,
-    /// For each dataset what agencies were asked, and what they say.
+    /// The charter of each dataset, with the agencies' decisions.
     pub charters: Vec<StudyStatus>,
 }
 
 impl ProjectStatus {
-    /// What jobs call it.
+    /// Returns the name by which jobs refer to the project.
     pub fn name(&self) -> &str {
         &self.project.name
     }
@@ -60,22 +59,22 @@ impl ProjectStatus {
         format!("{}; {ends} {}", each.collect::<Vec<_>>().join(", "), self.project.until)
     }
 
-    /// A line for people.
+    /// Formats the project's line in lists.
     pub fn to_line(&self) -> String {
         format!("{}  {}  {}", self.name(), self.in_short(), self.project.title)
     }
 
-    /// What it is, and what the agencies say.
+    /// Builds the sections on the project and on the agencies' decisions.
     pub fn sections(&self) -> [Section; 2] {
         let project = &self.project;
         let hidden = project.hide_datasets && self.closed_on.is_none();
-        let hidden = if hidden { " (in the catalogue for members alone)" } else { "" };
+        let hidden = if hidden { " (in the catalogue for members only)" } else { "" };
         let members = Some(project.members.join(", ")).filter(|all| !all.is_empty());
         let facts = [
             ("purpose", project.purpose.clone()),
             ("members", members.unwrap_or_else(|| "nobody".to_owned())),
             ("datasets", format!("{}{hidden}", project.datasets.join(", "))),
-            ("may take", format!("epsilon {} of each budget", project.epsilon)),
+            ("may spend", format!("epsilon {} of each budget", project.epsilon)),
             ("stands", self.in_short()),
         ];
         let rows = self.charters.iter().flat_map(|charter| {
@@ -90,12 +89,12 @@ impl ProjectStatus {
         let subject = format!("{}: {}", project.name, project.title);
         [
             Section::new("The project").about(&subject).facts(facts),
-            Section::new("What the agencies say")
-                .table(Table::of_words("What each agency says", headings).rows(rows)),
+            Section::new("Agency decisions")
+                .table(Table::of_words("Each agency's decision", headings).rows(rows)),
         ]
     }
 
-    /// From an aggregator elsewhere. What a terminal would obey and not show becomes a blank.
+    /// Parses a status from a remote aggregator, replacing control characters with spaces.
     ///
     /// # Errors
     /// If this is not a status.
@@ -103,7 +102,7 @@ impl ProjectStatus {
         let mut status: Value = serde_json::from_str(json)?;
         clean(&mut status);
         serde_json::from_value(status)
-            .context("a project that this software cannot read: is the aggregator's newer?")
+            .context("this software cannot read the project: is the aggregator's version newer?")
     }
 }
 
@@ -117,15 +116,15 @@ pub fn named<'a>(
 ) -> Result<&'a ProjectStatus, OperationError> {
     all.iter().find(|project| project.name() == name).ok_or_else(|| {
         let meant = nearest(name, all.iter().map(ProjectStatus::name));
-        let meant = meant.map(|meant| format!("; is {meant} meant?")).unwrap_or_default();
+        let meant = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
         OperationError::Unknown(format!(
             "no project {name}{meant}. `aggregator project list` shows yours, and an operator adds members"
         ))
     })
 }
 
-/// The project of something on a dataset at these agencies, or at any: the one that is `wanted`, or else the one open
-/// project of the viewer's own that fits.
+/// Selects the project for work on a dataset at `agencies` (any, if empty): the `wanted` one, or else the viewer's only
+/// matching open project.
 ///
 /// # Errors
 /// As [`named`], and [`OperationError::Invalid`] if several fit, or if those with the dataset lack one of the agencies.
@@ -141,7 +140,7 @@ pub fn choose<'a>(
         None => {}
     }
     let is_own = |status: &&ProjectStatus| {
-        // In SQL a table's name has letters of any size.
+        // SQL table names are case-insensitive.
         let has_it = status.project.datasets.iter().any(|own| own.eq_ignore_ascii_case(dataset));
         status.is_member && !status.is_over && has_it
     };
@@ -155,7 +154,7 @@ pub fn choose<'a>(
     let problem = match (&fit[..], own.first().and_then(|one| Some((one.name(), outside(one)?)))) {
         ([], None) => return Ok(None),
         ([one], _) => return Ok(Some(*one)),
-        // Nothing of a member's becomes everybody's by a slip.
+        // Do not fall back to no project, which would expose a member's work to all users by mistake.
         ([], Some((name, other))) => {
             format!(
                 "{other} is not in your project {name}: leave it out, or name the project {NONE}"
@@ -163,13 +162,13 @@ pub fn choose<'a>(
         }
         (several, _) => {
             let names: Vec<&str> = several.iter().map(|one| one.name()).collect();
-            format!("several of yours have {dataset}: name one of {}, or {NONE}", names.join(", "))
+            format!("several of your projects have {dataset}: name one of {}, or {NONE}", names.join(", "))
         }
     };
     Err(OperationError::InvalidField { field: "project", problem, option: Some("--project") })
 }
 
-/// What an agency says, without its name.
+/// Describes an agency's decision, without its name.
 fn words(one: &AgencyStanding) -> String {
     match one.standing {
         Standing::Approved => format!("joined until {}", one.until_text()),
@@ -177,7 +176,7 @@ fn words(one: &AgencyStanding) -> String {
             "refused or left by a data steward there".to_owned()
         }
         Standing::Unanswered => "no answer yet".to_owned(),
-        Standing::Outdated => "not asked: its software knows no projects".to_owned(),
+        Standing::Outdated => "not asked: its software does not support projects".to_owned(),
         _ => one.words(),
     }
 }

@@ -1,4 +1,4 @@
-//! Projects over a store in which `nih` has the flights: made, changed and closed, and what may name them.
+//! Tests of creating, changing, closing and using projects, on a store in which `nih` has `flights`.
 
 use tributary_job::JobSpec;
 use tributary_secagg::Identity;
@@ -49,14 +49,14 @@ async fn a_project_is_made_once_and_a_mistake_is_named() {
     let (_dir, store) = scene().await;
     let notes = create(&store, "cardio", "").await.unwrap().join("\n");
     assert!(notes.contains("as researcher/ada") && notes.contains("offers toy yet"), "{notes}");
-    assert!(create(&store, "cardio", "").await.unwrap()[0].contains("there already"));
+    assert!(create(&store, "cardio", "").await.unwrap()[0].contains("already exists"));
     assert_eq!(store.studies().await.unwrap().len(), 2, "a charter for each dataset");
     assert!(studies::all(&View::whole(&store)).await.unwrap().is_empty(), "which is no study");
     for (from, to, words) in [
         ("epsilon = 9", "epsilon = 8", "another project cardio"),
         ("epsilon = 9", "epsilon = nan", "epsilon: above 0"),
         ("epsilon", "epsilom", "epsilon"),
-        ("2999", "2001", "until: is over already"),
+        ("2999", "2001", "until: is in the past"),
         ("\"cardio\"", "\"Cardio\"", "name: \"Cardio\" must be"),
         ("\"cardio\"", "\"none\"", "means no project"),
         (ADA, "ada", "neither a role and a name"),
@@ -83,7 +83,7 @@ async fn members_come_and_go_and_nobody_inherits_a_place() {
         assert_eq!(names(&store, who).await.len(), sees, "{who}");
     }
     let id = submit(&store, &job("cardio"), ADA).await.unwrap();
-    assert!(members(&store, &[], &[EVE]).await.unwrap_err().contains("no member of cardio"));
+    assert!(members(&store, &[], &[EVE]).await.unwrap_err().contains("not a member of cardio"));
     assert!(members(&store, &["nih"], &[]).await.unwrap_err().contains("neither"));
     members(&store, &[EVE], &[ADA]).await.unwrap();
     let sees = async |who| job_names::job(&View::of_submitter(&store, who), &id).await.is_ok();
@@ -135,8 +135,8 @@ async fn a_job_or_a_study_names_an_open_project_of_its_submitter_that_covers_it(
     let of_study = JobSpec { study: Some(study), project: None, ..job("cardio") };
     for (spec, words) in [
         (job("narrow"), "east is not in project narrow"),
-        (JobSpec { dataset: "other".into(), ..job("cardio") }, "has flights, toy alone"),
-        (of_study, "for jobs of project narrow alone"),
+        (JobSpec { dataset: "other".into(), ..job("cardio") }, "covers only flights, toy"),
+        (of_study, "only for jobs of project narrow"),
     ] {
         let said = submit(&store, &spec, ADA).await.unwrap_err();
         assert!(said.contains(words), "{said}");
@@ -173,8 +173,8 @@ async fn the_one_project_that_fits_is_chosen() {
     assert_eq!(chosen(ADA, Some("narrow"), "flights", "nih").await, "narrow");
     assert_eq!(chosen(ADA, Some("none"), "flights", "va").await, "-");
     assert_eq!(chosen(ADA, None, "other", "va").await, "-");
-    assert_eq!(chosen("operator/joe", None, "flights", "va").await, "-", "no member");
-    assert!(chosen(ADA, Some("cardi"), "flights", "va").await.contains("is cardio meant?"));
+    assert_eq!(chosen("operator/joe", None, "flights", "va").await, "-", "not a member");
+    assert!(chosen(ADA, Some("cardi"), "flights", "va").await.contains("did you mean cardio?"));
     assert!(!chosen(EVE, Some("cardi"), "flights", "va").await.contains("cardio"));
 }
 

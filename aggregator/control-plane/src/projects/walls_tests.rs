@@ -1,4 +1,4 @@
-//! Whose work ends with their place in a project, and which agencies a study is for.
+//! Tests of project isolation: the work of removed members, and the agencies that receive a study.
 
 use tributary_store::access::accounts::Vouched;
 use tributary_store::{JobState, NewCertificate, Offer, Store};

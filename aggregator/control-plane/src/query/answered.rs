@@ -1,6 +1,6 @@
-//! An answer with what it was made from: believed for its certificate alone.
+//! A query's answer, computed from its evidence and trusted only because of the round certificate.
 //!
-//! Reads evidence as files. Must not know where these come from, and who asks.
+//! This module reads evidence files, and must stay independent of their source and of the caller.
 
 use std::path::Path;
 
@@ -16,35 +16,34 @@ use tributary_statistics::Outcome;
 use super::is_of;
 use crate::models::transfer::file_receiver::FileReceiver;
 
-/// An answer, and what it was made from.
+/// An answer with the verified evidence behind it.
 pub struct Answered {
-    /// The job that has asked.
+    /// The job's identifier.
     pub job: String,
-    /// What it says.
+    /// The result.
     pub content: AnswerContent,
     replay: Replay,
 }
 
-/// What a job without a model has published.
+/// The published result of a query or analysis.
 pub enum AnswerContent {
-    /// The answer to a question in SQL.
+    /// The answer to an SQL query.
     Table(Answer),
     /// The sums of a statistical analysis.
     Analysis(Box<Outcome>),
 }
 
 impl Answered {
-    /// Computes the answer of a job from the evidence in a folder, once all of that holds. `key` is the one with which
-    /// the aggregator signs.
+    /// Verifies the evidence in a folder and computes the job's answer. `key` is the aggregator's public signing key.
     ///
     /// # Errors
-    /// What does not hold.
+    /// If verification fails or the job has no answer.
     pub fn read(evidence: &Path, job: &str, key: &VerifyingKey) -> anyhow::Result<Self> {
         let run = RunDir::at(evidence);
         let replay = Replay::of(&run)?;
         ensure!(
             replay.job.roster().aggregator == *key,
-            "{job}: its evidence is signed with another key than this aggregator's"
+            "{job}: its evidence is signed with a key other than this aggregator's"
         );
         ensure!(
             is_of(replay.job.manifest(), job),
@@ -52,7 +51,7 @@ impl Answered {
         );
         ensure!(
             !replay.job.manifest().is_simulated(),
-            "{job}: its evidence calls itself a simulation: tell the agencies"
+            "{job}: its evidence is marked as a simulation: tell the agencies"
         );
         let content = match Outcome::from_job(&replay.job, &replay.state) {
             Some(outcome) => Some(AnswerContent::Analysis(Box::new(outcome))),
@@ -80,12 +79,13 @@ impl Answered {
         })
     }
 
-    /// What was asked of whom.
+    /// Returns the job's specification, with the query and its agencies.
     pub fn spec(&self) -> &JobSpec {
         self.replay.job.spec()
     }
 
-    /// Which rows of each person count, where persons are protected; a sentence with a blank before it.
+    /// Describes which rows of each person are used, as a sentence with a leading space. Empty if rows per person are
+    /// not limited.
     pub fn rows_of_persons(&self) -> String {
         let person = self.spec().query.as_ref().and_then(|query| query.person.as_ref());
         let person = person.filter(|person| person.records < u32::MAX);
@@ -93,7 +93,7 @@ impl Answered {
         words.map(|(person, version)| format!(" {}.", person.in_words(version))).unwrap_or_default()
     }
 
-    /// What every agency has paid for an attempt of a question, or for all rounds of an analysis.
+    /// Returns each agency's privacy cost for one attempt of a query, or for all rounds of an analysis.
     ///
     /// # Errors
     /// From the accountant.
@@ -111,12 +111,13 @@ impl Answered {
         self.replay.record.rounds.last().map_or(0, |round| round.entry.survivors.len())
     }
 
-    /// Attempts that came to nothing before the one that did not.
+    /// Returns the number of failed attempts before the successful one.
     pub fn failed_attempts(&self) -> usize {
         self.replay.record.aborts.len()
     }
 
-    /// Who is in it, and who was asked and is not. `all` agencies have the table; without it those count that were asked.
+    /// Describes how many agencies contributed and which dropped out. `all` is the number that have the table, and
+    /// defaults to the number queried.
     pub fn agencies(&self, all: Option<usize>) -> String {
         let asked = &self.spec().agencies;
         let survivors =

@@ -1,4 +1,4 @@
-//! What is publicly known of a table's columns: from the cards of all agencies that have it. Hidden columns do not exist.
+//! A table's public schema, merged from the dataset cards of all agencies that have it. Hidden columns are omitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,45 +10,45 @@ use tributary_value::matching::{ValueIndex, exact_number};
 use tributary_value::number::{Shape, shape_of};
 use tributary_value::spellings::merged;
 
-/// Longest value that a question tells apart, bytes.
+/// Maximum length in bytes of a category value that a query can distinguish.
 const LONGEST_VALUE: usize = 256;
 
 /// The columns of a table, in the order in which cards name them first.
 #[derive(Debug, Default)]
 pub struct Columns {
     known: Vec<Known>,
-    /// Places by names in small letters: SQL does not care for the case.
+    /// Column indices by lowercase name, because SQL is case-insensitive.
     places: BTreeMap<String, Vec<usize>>,
 }
 
-/// What cards say together of one column.
+/// The merged description of one column.
 #[derive(Debug, Default)]
 struct Known {
     name: String,
     /// The widest bounds.
     bounds: Option<(f64, f64)>,
-    /// The first and the last day, and whether some card says that no time stands beside it.
+    /// The first and last date. `lacks_time` is set if any card has dates without a time of day.
     days: Option<(Moment, Moment)>,
     lacks_time: bool,
     /// The values that each card lists.
     lists: Vec<Vec<String>>,
-    /// Whether a card lists codes that are one number: 01001 and 1001.
+    /// Whether a card lists different codes with the same numeric value, such as 01001 and 1001.
     has_twins: bool,
-    /// Cards by how they describe it.
+    /// The number of cards that give each column type.
     cards: BTreeMap<Content, usize>,
 }
 
-/// How a card describes a column.
+/// A column's type according to one card.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Content {
     Numbers,
     Texts,
     Days,
-    /// A list of numbers, which fits numbers and texts.
+    /// A list of numeric codes, which is compatible with both numbers and text.
     Codes,
-    /// The same where some begin with a zero: texts, unless others write them as numbers.
+    /// Numeric codes, some with leading zeros. They are text unless other cards describe them as numbers.
     Padded,
-    /// Not said.
+    /// The card gives no type.
     Unknown,
 }
 
@@ -71,7 +71,7 @@ impl Content {
         }
     }
 
-    /// What a column holds where a card says this, for whoever has to know why an agency is left out.
+    /// Returns the type's name for the message that explains an agency's exclusion.
     fn in_words(self) -> &'static str {
         match self {
             Self::Numbers | Self::Codes => "numbers",
@@ -81,7 +81,7 @@ impl Content {
     }
 }
 
-/// A list's values; where numbers have decimal commas, `0,5`, with a point in its place.
+/// Replaces decimal commas, as in `0,5`, with points if the list uses them consistently.
 fn with_points(values: Vec<&str>) -> Vec<String> {
     let shapes = || values.iter().map(|value| shape_of(value.as_bytes()));
     let is_number = |shape: Shape| matches!(shape, Shape::Comma | Shape::Either | Shape::Plain);
@@ -92,13 +92,13 @@ fn with_points(values: Vec<&str>) -> Vec<String> {
     values.into_iter().map(value).collect()
 }
 
-/// The number that a value is, if it is written like one: `007` is a text.
+/// Parses a value that is a number in canonical form. `007` counts as text.
 fn code(value: &str) -> Option<f64> {
     value.parse().ok().filter(|number: &f64| number.is_finite() && number.to_string() == value)
 }
 
 impl Columns {
-    /// Of these cards.
+    /// Merges the columns of these cards.
     pub fn of<'a>(cards: impl IntoIterator<Item = &'a DatasetCard>) -> Self {
         let mut columns = Self::default();
         cards.into_iter().for_each(|card| columns.add(card));
@@ -127,12 +127,12 @@ impl Columns {
         }
     }
 
-    /// As questions see them.
+    /// Returns the schema against which queries are compiled.
     pub fn schema(&self) -> Schema {
         Schema::new(self.known.iter().map(|known| (known.name.clone(), known.kind())))
     }
 
-    /// Why a question that reads this column cannot be asked where a card is this one; `None` if it can.
+    /// Returns the reason, if any, why the agency with this card cannot answer a query on the column `name`.
     pub fn lacks(&self, card: &DatasetCard, name: &str) -> Option<String> {
         let Some(column) = visible(card, name) else {
             return Some(format!("its card has no column {name}"));
@@ -152,7 +152,7 @@ impl Columns {
         if usual != Content::Texts {
             return None;
         }
-        // A value that cannot be told from two of the others would be lost.
+        // A value that matches several of the merged values would be lost.
         let values = known.values();
         let index = ValueIndex::new((0..).zip(values.iter().copied()));
         let listed = column.category.iter().flat_map(|category| &category.values);
@@ -160,12 +160,12 @@ impl Columns {
         let mut listed = with_points(listed.collect()).into_iter();
         let lost = listed.find(|value| index.find(value.as_bytes()).is_none())?;
         Some(format!(
-            "its card lists {lost:?} in {name}, which may mean several values of the others"
+            "its card lists {lost:?} in {name}, which may match several values at other agencies"
         ))
     }
 }
 
-/// A column that a card shows, by its name in any letters.
+/// Finds a column that is not hidden, preferring an exact match to a case-insensitive one.
 fn visible<'a>(card: &'a DatasetCard, name: &str) -> Option<&'a ColumnCard> {
     let visible = || card.columns.iter().filter(|(_, column)| !column.hidden);
     let lower = name.to_lowercase();
@@ -174,13 +174,13 @@ fn visible<'a>(card: &'a DatasetCard, name: &str) -> Option<&'a ColumnCard> {
     column.map(|(_, column)| column)
 }
 
-/// What the numbers of a column are counted in by a card, if it says so.
+/// Returns a numeric column's unit, if the card states one.
 pub fn unit_of<'a>(card: &'a DatasetCard, name: &str) -> Option<&'a str> {
     let unit = visible(card, name)?.number.as_ref()?.unit.trim();
     (!unit.is_empty()).then_some(unit)
 }
 
-/// The least and the largest number of a column by a card, if it holds numbers there.
+/// Returns a column's minimum and maximum according to a card, if it holds numbers or dates.
 pub fn bounds(card: &DatasetCard, name: &str) -> Option<(f64, f64)> {
     let column = visible(card, name)?;
     match (Content::of(column), &column.number) {
@@ -218,7 +218,7 @@ impl Known {
         if let Some(number) = &column.number {
             self.widen(number.min, number.max);
         }
-        // A newcomer with other words changes nothing about the values of the others.
+        // Keep each card's list separately, so that a new agency's spelling does not change the others' values.
         let values = column.category.iter().flat_map(|category| &category.values);
         let values = values.map(|value| value.trim()).filter(|value| value.len() <= LONGEST_VALUE);
         let values = with_points(values.collect());
@@ -250,7 +250,7 @@ impl Known {
         merged(self.lists.iter().map(|list| list.iter().map(String::as_str)))
     }
 
-    /// Numbers, texts or days, as most cards say; lists of numbers are numbers where no card says otherwise.
+    /// Returns the type that most cards give. Numeric codes count as numbers unless a card contradicts that.
     fn content(&self) -> Content {
         let count = |content| self.cards.get(&content).copied().unwrap_or(0);
         let (numbers, texts, days) =
@@ -258,7 +258,7 @@ impl Known {
         let (codes, padded) = (count(Content::Codes), count(Content::Padded));
         match () {
             () if days > numbers.max(texts).max(codes + padded) => Content::Days,
-            // Codes with zeros before them are none that are counted, unless most cards say so.
+            // Zero-padded codes are text unless most cards treat the column as numeric.
             () if texts == 0 && padded > numbers + codes => Content::Texts,
             () if self.has_twins && numbers < codes + padded => Content::Texts,
             () if texts > numbers => Content::Texts,
@@ -275,7 +275,7 @@ impl Known {
                 let values: Vec<String> = self.values().into_iter().map(str::to_owned).collect();
                 let sorted: BTreeSet<&str> = values.iter().map(String::as_str).collect();
                 let truth = sorted.into_iter().eq(["false", "true"]);
-                // With more of them rows can still be chosen by some.
+                // A column with too many values has no list, but queries can still filter on it.
                 let values = (1..=MAX_VALUES).contains(&values.len()).then_some(values);
                 if truth { Kind::Truth } else { Kind::texts(values) }
             }
@@ -295,7 +295,7 @@ impl Known {
     }
 
     fn numbers(&self) -> Kind {
-        // The sum takes the sign off a zero.
+        // Adding 0.0 turns -0.0 into 0.0.
         let codes =
             self.lists.iter().flatten().filter_map(|value| Some(exact_number(value)? + 0.0));
         let mut codes: Vec<f64> = codes.collect();

@@ -1,8 +1,8 @@
-//! Takes a question from its parsed text to a job: [`inquire`], then [`ask`]. `aggregator query` and the portal both go
+//! Takes a query from its parsed text to a job: [`inquire`], then [`ask`]. `aggregator query` and the portal both go
 //! through these functions, each with its own [`QueryBackend`].
 //!
-//! Waiting is left to the caller, because a command polls while a page is reloaded. [`Ended`](super::Ended) tells both how
-//! a job has ended, and [`Answered`](super::Answered) verifies the answer.
+//! Waiting is left to the caller, because a command polls while a page is reloaded. [`Ended`](super::Ended) tells both
+//! how a job has ended, and [`Answered`](super::Answered) verifies the answer.
 
 use tributary_job::JobSpec;
 use tributary_job::query::Person;
@@ -14,10 +14,10 @@ use crate::jobs::status::JobStatus;
 use crate::projects::{self, ProjectStatus};
 use crate::studies::StudyStatus;
 
-/// Why a question cannot be asked.
+/// The reason why a query cannot run.
 #[derive(Debug, thiserror::Error)]
 pub enum QueryError {
-    /// The question does not fit the dataset, or too few agencies can answer it.
+    /// The query does not fit the dataset, or too few agencies can answer it.
     #[error(transparent)]
     Question(anyhow::Error),
     /// The project is unknown or ambiguous.
@@ -42,7 +42,7 @@ pub trait QueryBackend {
     /// The jobs that the user sees, the oldest first.
     fn jobs(&mut self) -> impl Future<Output = Result<Vec<JobStatus>, Self::Error>> + Send;
 
-    /// Whether a job that has the question's name may be taken to have this specification. Jobs from before names were
+    /// Whether a job that has the query's name may be taken to have this specification. Jobs from before names were
     /// reserved can have such a name and ask something else.
     fn has_spec(
         &mut self,
@@ -50,18 +50,18 @@ pub trait QueryBackend {
         spec: &JobSpec,
     ) -> impl Future<Output = Result<bool, Self::Error>> + Send;
 
-    /// Queues the job of an inquiry and returns its identifier.
+    /// Queues the job of a prepared query and returns its identifier.
     fn submit(
         &mut self,
         inquiry: &Inquiry,
         spec: &JobSpec,
     ) -> impl Future<Output = Result<String, Self::Error>> + Send;
 
-    /// Called when the question goes into a project that the user did not name.
+    /// Called when the query goes into a project that the user did not name.
     fn on_default_project(&mut self, _project: &ProjectStatus) {}
 }
 
-/// A question with the user's options.
+/// A query with the user's options.
 pub struct QueryRequest<'a> {
     /// The parsed SQL, or an analysis.
     pub question: &'a dyn Subject,
@@ -75,7 +75,7 @@ pub struct QueryRequest<'a> {
     pub project: Option<&'a str>,
 }
 
-/// Whether an earlier job with the same question is used. A new job costs the agencies privacy budget again.
+/// Whether an earlier job with the same query is used. A new job costs the agencies privacy budget again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reuse {
     /// Use a job that is done or under way.
@@ -84,7 +84,7 @@ pub enum Reuse {
     Never,
 }
 
-/// Where the job of a question comes from.
+/// Where the job of a query comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JobSource {
     /// It was submitted just now.
@@ -95,18 +95,18 @@ pub enum JobSource {
     Stored,
 }
 
-/// The job that answers a question.
+/// The job that answers a query.
 #[derive(Debug, Clone)]
 pub struct QueryJob {
     /// Its identifier.
     pub id: String,
-    /// What it is expected to ask, and of whom.
+    /// The job's expected specification.
     pub spec: JobSpec,
     /// Whether it is new.
     pub source: JobSource,
 }
 
-/// What [`ask`] would do.
+/// The action that [`ask`] would take.
 #[derive(Debug, Clone)]
 pub enum NextStep {
     /// Use this earlier job.
@@ -140,8 +140,8 @@ pub async fn inquire<B: QueryBackend>(
     Ok(inquiry.map_err(QueryError::Question)?)
 }
 
-/// Decides what [`ask`] would do, without submitting anything. If an earlier job is reused, the agencies that had refused
-/// the question then are left out of the inquiry.
+/// Decides what [`ask`] would do, without submitting anything. If an earlier job is reused, the agencies that had
+/// refused the query then are left out of the prepared query.
 ///
 /// # Errors
 /// [`QueryError::Question`] if too few agencies can be asked, or from the backend.
@@ -173,7 +173,8 @@ pub async fn next_step<B: QueryBackend>(
     Ok(NextStep::Submit(Box::new(spec)))
 }
 
-/// Returns the job that answers an inquiry: an earlier one if that is allowed, or else a new one for the connected agencies.
+/// Returns the job that answers a prepared query: an earlier one if that is allowed, or else a new one for the
+/// connected agencies.
 ///
 /// # Errors
 /// As [`next_step`].

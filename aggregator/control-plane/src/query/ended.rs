@@ -1,4 +1,4 @@
-//! How waiting for a question ends: with an answer, or with agencies that give none.
+//! The outcome of waiting for a query: an answer, or the agencies that prevent one.
 
 use std::time::Duration;
 
@@ -9,33 +9,34 @@ use super::refusals::restarted;
 use super::{Missing, Refused};
 use crate::jobs::status::JobStatus;
 
-/// How long a question waits for an agency that went away just now, before it goes to the others.
+/// The time that a query waits for a newly disconnected agency before it is resubmitted without it.
 pub const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How waiting for a question ends.
+/// The outcome of waiting for a query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ended {
-    /// It has its answer.
+    /// The answer is available.
     Done,
-    /// An agency refuses it.
+    /// An agency refused the query.
     Refused(Refused),
-    /// It cannot begin.
+    /// The query cannot start because agencies are missing.
     Missing(Missing),
-    /// Its time was over before it began.
+    /// The query timed out before it started.
     Late(Missing),
 }
 
 impl Ended {
-    /// Of a job that stands so; `None` while it goes on. `is_late`: nobody waits any longer for agencies that it lacks.
+    /// Derives the outcome from a job's status, or returns `None` to keep waiting. `is_late` states that the caller no
+    /// longer waits for missing agencies.
     ///
     /// # Errors
-    /// Why it failed, if that was for no agency.
+    /// If the job failed for a reason that omitting agencies cannot fix.
     pub fn of(status: &JobStatus, is_late: bool) -> anyhow::Result<Option<Self>> {
         match status.state {
             JobState::Done => Ok(Some(Self::Done)),
             JobState::Failed => {
                 if let Some(agency) = restarted(status) {
-                    bail!("no answer: {agency} has restarted while the question waited: ask again");
+                    bail!("no answer: {agency} restarted while the query was waiting: ask again");
                 }
                 let refused = Refused::of(status).map(Self::Refused);
                 let late = || Missing::until_the_end(status).map(Self::Late);
@@ -48,7 +49,7 @@ impl Ended {
         }
     }
 
-    /// The agencies for which there is no answer, and why; `None` if there is one.
+    /// Returns the agencies that prevented an answer, with the reason, or `None` on success.
     pub fn without(&self) -> Option<(Vec<String>, String)> {
         match self {
             Self::Done => None,

@@ -1,15 +1,15 @@
-//! An example of a question to a dataset, from the columns that its card shows.
+//! Generates an example query from a dataset card's visible columns.
 
 use tributary_job::catalogue::DatasetCard;
 use tributary_sql::Question;
 
-/// Most groups of an example.
+/// Maximum number of groups in an example.
 const MOST_GROUPS: usize = 20;
 
-/// Counts rows, by the first column that makes a few groups, with the mean of the first column of numbers; `None` if that
-/// cannot be written.
+/// Returns a query that counts rows and averages the first numeric column, grouped by the first column with few values.
+/// Returns `None` if it does not parse.
 pub fn example(card: &DatasetCard) -> Option<String> {
-    // Some names are words of SQL: those need quotation marks, too.
+    // Retry with quoted names, in case one is an SQL keyword.
     let written = [false, true].map(|quotes| write(card, quotes));
     written.into_iter().find(|sql| Question::parse(sql).is_ok())
 }
@@ -29,7 +29,7 @@ fn write(card: &DatasetCard, quotes: bool) -> String {
     format!("SELECT {outputs} FROM {}{groups}", name(&card.facts.dataset, quotes))
 }
 
-/// A name as SQL takes it.
+/// Formats an SQL identifier, quoted if necessary or if `quotes` is set.
 fn name(text: &str, quotes: bool) -> String {
     let letter = |byte: u8| byte.is_ascii_lowercase() || byte == b'_';
     let is_plain = text.bytes().next().is_some_and(letter)

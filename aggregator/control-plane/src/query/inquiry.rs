@@ -1,4 +1,4 @@
-//! A question that is ready to be asked: what is counted, by whom, and who is left out and why.
+//! A compiled query with the agencies that can answer it, and the reasons for omitting the others.
 
 use std::fmt;
 
@@ -18,28 +18,29 @@ use crate::catalogue::Entry;
 use crate::projects::ProjectStatus;
 use crate::studies::StudyStatus;
 
-/// Fewest agencies of a question: in a sum over two, one that works with the aggregator would see the other's part.
+/// Minimum number of agencies in a query. With two, one that colludes with the aggregator would learn the other's
+/// contribution.
 pub const LEAST_AGENCIES: usize = 3;
 
-/// Noise multiplier where nobody wishes another one. By it the one is found, too, that gives an interval of some width.
+/// The default noise multiplier. It is also the starting point for deriving a multiplier from a target accuracy.
 pub const USUAL_NOISE: f64 = 20.0;
 
 /// How much noise an answer has.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Noise {
-    /// Noise over what one unit can change.
+    /// The noise multiplier: the standard deviation divided by the sensitivity.
     Multiplier(f64),
-    /// So much that a count is exact to so many rows, in 95 of 100 cases.
+    /// The noise at which a count is accurate to this many rows with 95 % probability.
     Within(f64),
     /// The least noise with which all rounds of an analysis cost this epsilon.
     Epsilon(f64),
 }
 
 impl Noise {
-    /// So much over what one unit can change.
+    /// Validates a noise multiplier.
     ///
     /// # Errors
-    /// How much there may be.
+    /// With the permitted range.
     pub fn multiplier(multiplier: f64) -> Result<Self, &'static str> {
         match (0.1..=1e6).contains(&multiplier) {
             true => Ok(Self::Multiplier(multiplier)),
@@ -47,10 +48,10 @@ impl Noise {
         }
     }
 
-    /// So much that a count is exact to so many rows.
+    /// Validates a target accuracy in rows.
     ///
     /// # Errors
-    /// How many there may be.
+    /// With the permitted range.
     pub fn within(rows: f64) -> Result<Self, &'static str> {
         match rows.is_finite() && rows > 0.0 {
             true => Ok(Self::Within(rows)),
@@ -59,7 +60,7 @@ impl Noise {
     }
 }
 
-/// Whose presence an agency's budget hides.
+/// The privacy unit of an agency's budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Protection {
     /// Single rows.
@@ -84,7 +85,7 @@ pub struct Agency {
 pub struct LeftOut {
     /// Its name.
     pub agency: String,
-    /// Why.
+    /// The reason for omitting the agency.
     pub why: String,
 }
 
@@ -100,7 +101,7 @@ impl fmt::Display for LeftOut {
     }
 }
 
-/// A question to the agencies that have a table.
+/// A compiled query with its eligible and omitted agencies.
 #[derive(Debug, Clone)]
 pub struct Inquiry {
     pub(super) dataset: String,
@@ -109,22 +110,22 @@ pub struct Inquiry {
     pub(super) study: Option<String>,
     /// The project in which it is asked.
     pub(super) project: Option<String>,
-    /// Whose cards fit, by name.
+    /// The eligible agencies, sorted by name.
     pub agencies: Vec<Agency>,
-    /// Whose do not.
+    /// The omitted agencies.
     pub left_out: Vec<LeftOut>,
-    /// What is to be said beside the answer, a line each.
+    /// Notes to show with the answer, one line each.
     pub remarks: Vec<String>,
     /// The dataset at the agencies that publish limits, without their cards.
     pub(super) published: Vec<Entry>,
 }
 
 impl Inquiry {
-    /// Finds out whom a question can be asked, from what the catalogue has of its table. In a project those are asked
-    /// that have joined it, under a study those that have approved it.
+    /// Compiles a query and selects its agencies from the catalogue. In a project, only agencies that have joined are
+    /// eligible; under a study, only those that have approved it.
     ///
     /// # Errors
-    /// What is wrong with the question and where, with project or study, or why there is nobody to ask.
+    /// If the query, project or study is invalid, or no agency is eligible.
     pub fn within(
         project: Option<&ProjectStatus>,
         study: Option<&StudyStatus>,
@@ -135,14 +136,14 @@ impl Inquiry {
     ) -> anyhow::Result<Self> {
         let table = question.table();
         if let Some(project) = project {
-            ensure!(!project.is_over, "project {} is over: {}", project.name(), project.in_short());
+            ensure!(!project.is_over, "project {} has ended: {}", project.name(), project.in_short());
         }
         if let Some(study) = study {
             let (short, about) = (study.short(), &study.study.dataset);
-            ensure!(!study.is_over, "study {short} is over: {}", study.in_short());
+            ensure!(!study.is_over, "study {short} has ended: {}", study.in_short());
             ensure!(
                 about.eq_ignore_ascii_case(table),
-                "study {short} is about {about}, and the question about {table}"
+                "study {short} is about {about}, and the query about {table}"
             );
         }
         let is_wanted = |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
@@ -163,7 +164,7 @@ impl Inquiry {
             }
         }
         if cards.is_empty() {
-            // Else the question would be blamed, for a column that nobody describes.
+            // Otherwise compilation would report a misleading unknown column.
             bail!(too_few(0, &dataset, left_out.iter().map(LeftOut::to_string)));
         }
         let protection = Protection::of(&dataset, &cards, person.is_some())?;
@@ -172,7 +173,7 @@ impl Inquiry {
             if !fits {
                 let (theirs, ours) = (&card.facts.unit, protection.unit());
                 let why =
-                    format!("its budget protects each {theirs}, and this question each {ours}");
+                    format!("its budget protects each {theirs}, and this query each {ours}");
                 left_out.push(LeftOut::new(entry, why));
             }
             fits
@@ -223,7 +224,7 @@ impl Inquiry {
         }
     }
 
-    /// Asks these agencies no more; whether any of them was to be asked.
+    /// Omits these agencies. Returns whether any of them was eligible.
     pub fn leave_out(&mut self, agencies: &[String], why: &str) -> bool {
         let before = self.agencies.len();
         for agency in agencies {
@@ -233,8 +234,8 @@ impl Inquiry {
         self.agencies.len() < before
     }
 
-    /// Leaves out the connected agencies whose published limits refuse the question; whether there were any. The others may
-    /// then be too few for their own limits, so callers repeat it.
+    /// Leaves out the connected agencies whose published limits refuse the query, and returns whether there were any.
+    /// The others may then be too few for their own limits, so callers repeat it.
     pub fn leave_out_refusing(&mut self) -> bool {
         if self.published.is_empty() {
             return false;
@@ -248,13 +249,13 @@ impl Inquiry {
         !refusing.is_empty()
     }
 
-    /// Names of the agencies that have a session.
+    /// Returns the names of the eligible agencies that are connected.
     pub fn there(&self) -> Vec<String> {
         let there = self.agencies.iter().filter(|agency| !agency.away);
         there.map(|agency| agency.name.clone()).collect()
     }
 
-    /// The same question with so much noise that a count is exact to so many rows.
+    /// Sets the noise so that a count is accurate to `rows` rows.
     fn exact_to(mut self, rows: f64) -> anyhow::Result<Self> {
         let there = self.there();
         let wide = self.forecast(&there)?.count;
@@ -263,7 +264,7 @@ impl Inquiry {
             (0.1..=1e6).contains(&multiplier),
             UnreachableAccuracy { rows, multiplier, usual_rows: wide }
         );
-        // Three digits, and never more than was wished.
+        // Round to three digits without exceeding the requested noise.
         let digits = format!("{:.2e}", 0.995 * multiplier);
         self.query.noise_multiplier = digits.parse().unwrap_or(multiplier).max(0.1);
         Ok(self)
@@ -280,7 +281,7 @@ impl Inquiry {
     /// The job that asks these agencies.
     ///
     /// # Errors
-    /// If they are too few, or the question is too large.
+    /// If they are too few, or the query is too large.
     pub fn job(&self, agencies: &[String]) -> anyhow::Result<JobSpec> {
         if agencies.len() < LEAST_AGENCIES {
             bail!(too_few(agencies.len(), &self.dataset, self.reasons(agencies)));
@@ -296,7 +297,7 @@ impl Inquiry {
         }
     }
 
-    /// Why agencies that have the table are not among these, a line each.
+    /// Returns one line for each agency that has the table but is not in `asked`, with the reason.
     pub fn reasons(&self, asked: &[String]) -> impl Iterator<Item = String> {
         let away = self.agencies.iter().filter(|agency| agency.away);
         let away = away.filter(move |agency| !asked.contains(&agency.name));
@@ -305,7 +306,7 @@ impl Inquiry {
         left_out.chain(away)
     }
 
-    /// What the question costs these agencies, and how exact its answer will be.
+    /// Forecasts the query's privacy cost and accuracy with these agencies.
     ///
     /// # Errors
     /// As [`Inquiry::job`].
@@ -314,9 +315,9 @@ impl Inquiry {
         Ok(Forecast::of(&self.query, &release, agencies.len())?)
     }
 
-    /// The question's one release.
+    /// Returns the query's single release.
     fn release(&self, agencies: &[String]) -> anyhow::Result<Release> {
-        self.plan(agencies)?.main().release().cloned().context("a question without noise")
+        self.plan(agencies)?.main().release().cloned().context("a query without noise")
     }
 
     /// Returns the plan of the job that asks these agencies.
@@ -337,7 +338,8 @@ impl Inquiry {
 }
 
 impl Protection {
-    /// That of most of the cards; where persons are named, theirs.
+    /// Returns `Persons` if a person column is named, and otherwise `Rows`. Fails if most cards protect persons and no
+    /// column is named.
     fn of(
         dataset: &str,
         cards: &[(&Entry, &DatasetCard)],
@@ -360,7 +362,7 @@ impl Protection {
         count(Self::Persons) > count(Self::Rows)
     }
 
-    /// Its word on cards.
+    /// Returns the unit's name on dataset cards.
     fn unit(self) -> &'static str {
         match self {
             Self::Rows => "record",
@@ -369,7 +371,7 @@ impl Protection {
     }
 }
 
-/// Why so few cannot be asked, with the reasons of the others.
+/// Builds the message that too few agencies are eligible, with the reason for each omission.
 fn too_few(agencies: usize, dataset: &str, why: impl Iterator<Item = String>) -> String {
     format!(
         "{} can be asked about {dataset}, and a sum needs at least {LEAST_AGENCIES}{}",
@@ -378,14 +380,14 @@ fn too_few(agencies: usize, dataset: &str, why: impl Iterator<Item = String>) ->
     )
 }
 
-/// Whether a question to this table has to name the column with the person identifier.
+/// Whether a query on this table has to name the column with the person identifier.
 pub fn protects_persons(table: &str, catalogue: &[Entry]) -> bool {
     let is_it = |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
     let cards = catalogue.iter().filter(is_it).filter_map(|entry| entry.card.as_ref());
     Protection::are_mostly_persons(cards)
 }
 
-/// That most policies refuse a question to so few, if they do and it can be asked at all.
+/// Returns a warning if a query has enough agencies to run, but fewer than most policies require.
 pub fn few(agencies: usize) -> Option<String> {
     let usual = usize::from(USUAL_SURVIVORS);
     (LEAST_AGENCIES..usual).contains(&agencies).then(|| {
@@ -395,18 +397,18 @@ pub fn few(agencies: usize) -> Option<String> {
     })
 }
 
-/// So many agencies.
+/// Formats a count of agencies.
 pub fn agencies_in_words(count: usize) -> String {
     if count == 1 { "1 agency".to_owned() } else { format!("{count} agencies") }
 }
 
-/// Why there is no such table.
+/// Builds the message for an unknown table, suggesting a similar name.
 pub(super) fn unknown(table: &str, catalogue: &[Entry]) -> String {
     let names = catalogue.iter().map(|entry| entry.report.dataset.as_str());
-    let meant = nearest(table, names).map(|meant| format!("; is {meant} meant?"));
+    let meant = nearest(table, names).map(|meant| format!("; did you mean {meant}?"));
     let meant = meant.unwrap_or_default();
     format!(
-        "no agency has a dataset {table}{meant}. `aggregator catalogue search` shows what there is"
+        "no agency has a dataset {table}{meant}. `aggregator catalogue search` lists the available datasets"
     )
 }
 
@@ -414,11 +416,11 @@ pub(super) fn unknown(table: &str, catalogue: &[Entry]) -> String {
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("--within {}", self.problem())]
 pub struct UnreachableAccuracy {
-    /// To how many rows a count should be exact.
+    /// The requested accuracy of a count, in rows.
     rows: f64,
     /// The noise multiplier that this would take.
     multiplier: f64,
-    /// To how many rows a count is exact with the usual noise.
+    /// The accuracy of a count with the default noise, in rows.
     usual_rows: f64,
 }
 

@@ -1,7 +1,7 @@
-//! Questions in SQL to real agencies: what is known of a table, who can be asked, and the job that asks them.
+//! SQL queries over the agencies' data: a table's public schema, the eligible agencies, and the job that queries them.
 //!
-//! Agencies get the typed question alone. Everything here follows from their cards, from what the aggregator says of jobs,
-//! and from evidence: it knows no connection and no store, and works the same on either side of a line.
+//! Agencies receive only the compiled query. This module works from dataset cards, job statuses and evidence. It uses
+//! no connection or store, so it runs in both the client and the aggregator.
 
 mod answered;
 mod columns;

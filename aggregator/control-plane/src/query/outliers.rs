@@ -1,26 +1,27 @@
-//! Bounds of a card far beyond those of all others. Answers are as coarse as the widest bounds of a column, and with the
-//! widest that can be written nobody can be asked at all: one agency must not do that to the others.
+//! Detects cards whose bounds are far wider than those of the other agencies. A column's widest bounds determine the
+//! noise, and extreme bounds make every query impossible, so one agency must not be able to impose them.
 
 use tributary_job::catalogue::DatasetCard;
 
 use super::columns::bounds;
 
-/// So many times the usual range may bounds lie beyond it: seconds for minutes do, milliseconds do not.
+/// Bounds may exceed the median bounds by this multiple of their range. That admits seconds instead of minutes, but not
+/// milliseconds.
 const FAR: f64 = 100.0;
 
-/// Where the bounds of some columns usually lie.
+/// The lowest and highest acceptable bound of each column.
 #[derive(Debug)]
 pub struct UsualBounds(Vec<(String, f64, f64)>);
 
 impl UsualBounds {
-    /// By most of these cards.
+    /// Derives the limits from the cards' median bounds.
     pub fn of(cards: &[&DatasetCard], columns: Vec<String>) -> Self {
         let usual = |name: String| {
             let all = cards.iter().filter_map(|card| bounds(card, &name));
             let (mut least, mut most): (Vec<f64>, Vec<f64>) = all.unzip();
             least.sort_by(f64::total_cmp);
             most.sort_by(f64::total_cmp);
-            // Where two halves differ both are usual.
+            // With an even number of cards, take the outer medians so that both halves are accepted.
             let (low, high) =
                 (least.get(least.len().checked_sub(1)? / 2)?, most.get(most.len() / 2)?);
             // One code alone has no range.
@@ -30,7 +31,7 @@ impl UsualBounds {
         Self(columns.into_iter().filter_map(usual).collect())
     }
 
-    /// The first column whose bounds on a card are not usual.
+    /// Returns the first column whose bounds on this card exceed the limits.
     pub fn exceeded_by(&self, card: &DatasetCard) -> Option<&str> {
         let exceeded = |(name, low, high): &&(String, f64, f64)| {
             bounds(card, name).is_some_and(|(min, max)| min < *low || max > *high)

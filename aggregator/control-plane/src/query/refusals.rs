@@ -1,4 +1,4 @@
-//! An agency that refuses a question: its code in words, and what to do.
+//! Explains an agency's refusal of a query, with the remedy.
 
 use std::fmt;
 
@@ -7,11 +7,11 @@ use tributary_wire::session::{RefusalCode, RefusalDetail};
 
 use crate::jobs::status::JobStatus;
 
-/// What it means that an agency refuses something of a project.
-pub const OUTSIDE_PROJECT: &str = "it is not in the project, or the project is over or has spent its epsilon there; \
-                                   `aggregator project show` says who has joined";
+/// The explanation of a refusal that concerns the project.
+pub const OUTSIDE_PROJECT: &str = "it is not in the project, or the project has ended or has spent its epsilon there; `aggregator project show` says \
+ who has joined";
 
-/// The agency whose node restarted while a question waited, if the job has ended for that. It can answer the same question
+/// The agency whose node restarted while a query waited, if the job has ended for that. It can answer the same query
 /// in another job.
 pub(super) fn restarted(status: &JobStatus) -> Option<&str> {
     let refusal = final_refusal(status)?;
@@ -25,12 +25,12 @@ fn final_refusal(status: &JobStatus) -> Option<&AgencyRefusal> {
     }
 }
 
-/// An agency that refuses a question.
+/// An agency's refusal of a query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
     /// The agency.
     pub agency: String,
-    /// Its code, and public numbers beside it.
+    /// The refusal code, with any public figures.
     pub reason: RefusalReason,
 }
 
@@ -55,12 +55,12 @@ impl Refused {
     }
 }
 
-/// Without the agency's name.
+/// Formats the refusal without the agency's name.
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "it refuses ({})", self.reason)?;
         if self.reason.detail == Some(RefusalDetail::ProjectRequired) {
-            return f.write_str(": its policy demands a project that it has joined (--project)");
+            return f.write_str(": its policy requires a project that it has joined (--project)");
         }
         match self.reason.cause().map(advice) {
             Some(advice) => write!(f, ": {advice}"),
@@ -69,14 +69,14 @@ impl fmt::Display for Refused {
     }
 }
 
-/// What a code means for a question, and what to do.
+/// Returns the explanation and remedy for a refusal code.
 fn advice(code: RefusalCode) -> &'static str {
     match code {
         RefusalCode::PolicyOperation => {
-            "its policy allows no questions, or none of this size; its operator can add \"query\" to `operations`"
+            "its policy allows no queries, or none of this size; its operator can add \"query\" to `operations`"
         }
         RefusalCode::BudgetSpent => {
-            "its budget has no room for this question; twice the noise costs a quarter (--noise 40)"
+            "its remaining budget is too small for this query; twice the noise costs a quarter as much (--noise 40)"
         }
         RefusalCode::PolicyEpsilon => {
             "it costs more than the agency's policy allows for one job: ask with more noise (--noise)"
@@ -85,26 +85,26 @@ fn advice(code: RefusalCode) -> &'static str {
             "too few agencies are asked for its policy: ask again when more of them are connected"
         }
         RefusalCode::PolicyMode => {
-            "its policy does not allow questions that protect these units, or persons by this column"
+            "its policy does not allow queries that protect these units, or persons by this column"
         }
         RefusalCode::UnknownDataset => "its policy does not name this dataset",
         RefusalCode::SchemaMismatch => {
-            "its table has no such column, whatever its card says; the contact on the card can help"
+            "its table has no such column, although its card lists it; the contact on the card can help"
         }
         RefusalCode::PolicyRoster => {
-            "it does not know the keys of all the others: the agencies' operators exchange fingerprints"
+            "it has not pinned the keys of all other agencies: their operators must exchange fingerprints"
         }
         RefusalCode::PolicyTerms => {
-            "the terms of its dataset exclude what the study is for; `aggregator catalogue show` has them"
+            "the terms of its dataset exclude the study's purpose; `aggregator catalogue show` has them"
         }
         RefusalCode::UnknownStudy => {
-            "it does not know the study, or all questions of the study would cost more than the study allows there; \
-             `aggregator access status` shows how it stands"
+            "it does not know the study, or all queries of the study would cost more than the study allows there; \
+             `aggregator access status` shows its status"
         }
         RefusalCode::OutsideProject => OUTSIDE_PROJECT,
-        RefusalCode::ApprovalRefused => "a data steward there has decided against it",
+        RefusalCode::ApprovalRefused => "a data steward there has refused it",
         RefusalCode::Unsupported => "the software there cannot answer it, and needs an update",
-        RefusalCode::BookLocked | RefusalCode::DiskError => "its operator has to look at the node",
+        RefusalCode::BookLocked | RefusalCode::DiskError => "its operator has to check the node",
         _ => "ask the central team",
     }
 }

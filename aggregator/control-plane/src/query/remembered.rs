@@ -1,4 +1,5 @@
-//! A question that was asked before: its job is called after what is asked of whom, so it is found by its name.
+//! Finds an earlier job with the same query. A query job's name is derived from the query and its agencies, so the
+//! search is by name.
 
 use tributary_job::Manifest;
 use tributary_store::JobState;
@@ -6,21 +7,21 @@ use tributary_store::JobState;
 use super::{Inquiry, LEAST_AGENCIES, Missing, Refused};
 use crate::jobs::status::JobStatus;
 
-/// A job that has asked the same question.
+/// An earlier job with the same query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remembered {
     /// Its identifier.
     pub job: String,
     /// The agencies that it asks.
     pub agencies: Vec<String>,
-    /// Who refused the question before it went to those.
+    /// The refusals that led to this set of agencies.
     pub refused: Vec<Refused>,
     /// Whether it is done.
     pub is_done: bool,
 }
 
-/// Looks for a job that asks the same, and is done or under way, among all jobs, oldest first: of everybody who has the
-/// table or of those who are there, and of the others where some of them had refused.
+/// Searches `jobs`, given oldest first, for a finished or active job with the same query. It tries all eligible
+/// agencies and then the connected ones, each also without agencies that refused earlier.
 pub fn remembered(inquiry: &Inquiry, jobs: &[JobStatus]) -> Option<Remembered> {
     let everybody = inquiry.agencies.iter().map(|agency| agency.name.clone()).collect();
     [everybody, inquiry.there()].into_iter().find_map(|agencies| of(inquiry, agencies, jobs))
@@ -45,14 +46,14 @@ fn of(inquiry: &Inquiry, mut agencies: Vec<String>, jobs: &[JobStatus]) -> Optio
     None
 }
 
-/// Whether a manifest is that of the job with this identifier: it has the identifier in it, and a question's says what is
-/// asked of whom.
+/// Whether a manifest belongs to the job with this identifier. Its nonce must be the identifier, and a query's name
+/// must match its content and agencies.
 pub fn is_of(manifest: &Manifest, job: &str) -> bool {
     let spec = &manifest.spec;
     manifest.nonce == job && job.starts_with(&spec.name) && !spec.has_name_of_another_question()
 }
 
-/// Whether a job will answer, as far as can be seen.
+/// Whether a job can be expected to produce an answer.
 fn goes_on(job: &JobStatus) -> bool {
     match job.state {
         JobState::Waiting => Missing::of(job).is_none() && !job.held,

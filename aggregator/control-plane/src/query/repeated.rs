@@ -1,4 +1,4 @@
-//! The question of an earlier job, for those of its agencies that can be asked again.
+//! Repeats an earlier job's query at those of its agencies that are still eligible.
 
 use tributary_job::JobSpec;
 
@@ -7,8 +7,8 @@ use crate::catalogue::Entry;
 use crate::studies::StudyStatus;
 
 impl Inquiry {
-    /// What a job has asked; `None` if it trains a model. `study` is the one that it names. It goes to the same agencies:
-    /// whether the cards of others fit, only the text could tell.
+    /// Prepares a job's query again, or returns `None` for a training job. `study` is the job's study. No agencies are
+    /// added, because checking their cards would require the SQL text.
     pub fn again(spec: &JobSpec, catalogue: &[Entry], study: Option<&StudyStatus>) -> Option<Self> {
         let (mut agencies, mut left_out) = (Vec::new(), Vec::new());
         for name in &spec.agencies {
@@ -24,7 +24,7 @@ impl Inquiry {
                     away: entry.report.away,
                 }),
                 (lacks, _) => {
-                    let gone = || "it has no such dataset on offer any more".to_owned();
+                    let gone = || "it no longer offers this dataset".to_owned();
                     let why = lacks.unwrap_or_else(gone);
                     left_out.push(LeftOut { agency: name.clone(), why });
                 }

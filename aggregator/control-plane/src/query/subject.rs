@@ -1,4 +1,4 @@
-//! What an [`Inquiry`](super::Inquiry) asks: a question in SQL, or a statistical analysis.
+//! The subject of an [`Inquiry`](super::Inquiry): an SQL query or a statistical analysis.
 
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::query::QuerySpec;
@@ -9,7 +9,7 @@ use super::columns::Columns;
 use super::inquiry::unknown;
 use crate::catalogue::Entry;
 
-/// Something that compiles into a typed question, given the cards of the agencies that can be asked.
+/// A request that compiles to a typed query, given the cards of the eligible agencies.
 pub trait Subject: Sync {
     /// Returns the dataset's name.
     fn table(&self) -> &str;
@@ -17,7 +17,7 @@ pub trait Subject: Sync {
     /// Returns the columns that it names.
     fn columns(&self) -> Vec<String>;
 
-    /// Returns the typed question, with remarks for the researcher.
+    /// Returns the typed query, with notes for the researcher.
     ///
     /// # Errors
     /// If it does not fit the cards.
@@ -93,8 +93,8 @@ pub fn analysis_schema(
     schemas(question, &cards).map(|(_, schema, notes)| (schema, notes))
 }
 
-/// Returns the columns for the condition and for the request. A request for all columns gets those that every card has, so
-/// that no agency is left out for a column that nobody has asked for.
+/// Returns the columns for the condition and for the request. A request for all columns gets those that every card has,
+/// so that no agency is left out for a column that was not explicitly requested.
 fn schemas(
     question: &AnalysisQuestion<'_>,
     cards: &[(&Entry, &DatasetCard)],
@@ -115,7 +115,7 @@ fn schemas(
     if !lacking.is_empty() {
         let names: Vec<String> = lacking.into_iter().map(|(name, _)| name).collect();
         notes.push(format!(
-            "left out, because the agencies' cards do not all have them alike: {}",
+            "left out, because the agencies' cards describe them inconsistently: {}",
             names.join(", ")
         ));
     }

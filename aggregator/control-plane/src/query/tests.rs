@@ -1,4 +1,4 @@
-//! Questions over made-up cards: who is asked, what is asked of them, and what is said while they are.
+//! Tests of queries with sample cards: agency selection, compilation and progress messages.
 
 use std::time::Duration;
 
@@ -114,9 +114,9 @@ fn whoever_asks_hears_of_agencies_with_another_unit() {
     entries.push(entry("zz", Some(&of("")), "record"));
     let mut job = asked(&inquire("SELECT AVG(delay) FROM flights", &entries).unwrap());
     let said = mixed_units(&job, &entries).join("\n");
-    let units = "delay is not in one unit: by the agencies' cards it is s at hp; min at ";
+    let units = "delay has inconsistent units: according to the agencies' cards it is s at hp; min at ";
     assert!(said.starts_with(units) && said.contains("with a mapping"), "{said}");
-    // Nobody is told of a column that is not read, or of an agency that is not asked.
+    // Unread columns and agencies outside the query cause no warning.
     let count = asked(&inquire("SELECT COUNT(*) FROM flights", &entries).unwrap());
     assert!(mixed_units(&count, &entries).is_empty());
     job.agencies.retain(|agency| agency != "hp");
@@ -137,7 +137,7 @@ fn lists_of_numbers_are_numbers_and_lists_of_true_and_false_are_truth_values() {
     assert!(Column::is_truth(query.columns["late"].values()));
 }
 
-/// What each agency writes in its own way is one value for all, and a newcomer changes nothing for the others.
+/// Different spellings merge into one value, and a new agency does not change the others' values.
 #[test]
 fn a_value_is_one_however_cards_spell_it() {
     let card = |sex: &str, stage: &str| {
@@ -160,7 +160,7 @@ fn a_value_is_one_however_cards_spell_it() {
     assert_eq!(query.columns["stage"], Column::Number { min: 1.0, max: 3.0 });
 }
 
-/// What one card lists never takes another agency out, or makes two of its codes one.
+/// One card's values never exclude another agency or merge two of its codes.
 #[test]
 fn lists_of_one_agency_leave_those_of_others_as_they_are() {
     let of = |lists: &[&str]| {
@@ -199,7 +199,7 @@ fn days_are_asked_for_by_bounds_or_lists() {
     assert!(query.reads_days() && job.agencies.len() == 6);
     assert!(matches!(query.columns["day"], Column::Time { min: 15706.0, max: 16102.0, .. }));
     assert_eq!(JobSpec::from_toml(&toml::to_string(&job).unwrap()).unwrap(), job);
-    // A constant that no card knows costs nobody anything.
+    // A constant that no card covers is rejected before any budget is spent.
     let unknown = "SELECT COUNT(*) FROM flights WHERE day > '2015-01-01'";
     let error = inquire(unknown, &entries).unwrap_err().to_string();
     assert!(error.contains("day lies between 2013-01-01 and 2014-02-01"), "{error}");
@@ -209,7 +209,7 @@ fn days_are_asked_for_by_bounds_or_lists() {
     assert_eq!(left_out[0].to_string(), "zz: day holds texts there, and days elsewhere");
 }
 
-/// It is submitted as a file, and its answer is believed if the manifest says the same.
+/// A query is submitted as a job file, and its answer is accepted only if the manifest matches.
 #[test]
 fn a_question_comes_back_from_its_job_file() {
     let sql = "SELECT port, COUNT(*) FILTER (WHERE delay > 15.5 OR delay IS NULL) / COUNT(*) AS late, MEDIAN(delay), \
@@ -248,11 +248,11 @@ fn who_cannot_answer_is_named_and_left_out() {
             "ua: it is not connected",
             "x1: it has published no card",
             "x2: its card has no column port",
-            "x3: its budget protects each person, and this question each record",
+            "x3: its budget protects each person, and this query each record",
             "x4: delay holds texts there, and numbers elsewhere",
         ]
     );
-    // A column that nobody shows does not exist.
+    // A column that every card hides is reported as nonexistent.
     let secret = five("[columns.tail]\nhidden = true\n");
     let error = inquire("SELECT COUNT(tail) FROM flights", &secret).unwrap_err().to_string();
     assert!(error.contains("there is no column tail"), "{error}");
@@ -263,7 +263,7 @@ fn who_cannot_answer_is_named_and_left_out() {
     let error = inquire("SELECT AVG(delay) FROM flights", &silent).unwrap_err().to_string();
     assert!(error.starts_with("0 agencies can be asked") && error.contains("no card"), "{error}");
     let error = inquire("SELECT COUNT(*) FROM flight", &entries).unwrap_err().to_string();
-    assert!(error.contains("is flights meant?"), "{error}");
+    assert!(error.contains("did you mean flights?"), "{error}");
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn what_was_asked_before_is_found_also_behind_refusals() {
         said.starts_with("it refuses (policy-operation: operation query): its policy"),
         "{said}"
     );
-    // One that waits for an agency is no answer, one that runs will be.
+    // A job that waits for an agency is not reused, but a running one is.
     let waits = "waiting for agencies with dataset flights: wn, dl (not connected: wn, dl)";
     let waits = job(&inquiry, &[], JobState::Waiting, waits);
     assert_eq!(remembered(&inquiry, std::slice::from_ref(&waits)), None);
@@ -366,7 +366,7 @@ fn under_a_study_those_are_asked_who_have_approved_it() {
     let refused = "dl: it has not approved the study (refused by a data steward there)";
     assert_eq!(why, [refused, "ua: the study was not sent to it"]);
 
-    // An answer that these agencies have given for another purpose is not one of the study.
+    // An answer that the same agencies gave outside the study is not reused for it.
     let mut plain = inquire(sql, &entries).unwrap();
     plain.agencies.retain(|agency| spec.agencies.contains(&agency.name));
     let done = job(&plain, &[], JobState::Done, "");
@@ -417,7 +417,7 @@ fn evidence_is_that_of_the_job_that_was_asked_for() {
     let manifest = Manifest { version: 5, spec, roster, aggregator_key, nonce, start: None };
     assert!(is_of(&manifest, &job));
     assert!(!is_of(&manifest, "query-0123456789ab-1f2e3d4c"));
-    // The answer to another question under this name.
+    // The answer to a different query with the same job name.
     let mut other = manifest.clone();
     other.spec.dataset = "trains".to_owned();
     assert!(!is_of(&other, &job));
@@ -477,10 +477,10 @@ fn waiting_ends_with_an_answer_or_with_those_who_give_none() {
         of(JobState::Failed, "cancelled by ada", true),
         Err("no answer: cancelled by ada".into())
     );
-    // It can answer: whoever asks again need not do without it.
+    // The agency can answer, so a retry need not exclude it.
     let closed = "ua refuses the job: unsupported: this job has ended here before";
     let said = of(JobState::Failed, closed, true).unwrap_err();
-    assert!(said.contains("ua has restarted") && said.contains("ask again"), "{said}");
+    assert!(said.contains("ua restarted") && said.contains("ask again"), "{said}");
     assert_eq!(Refused::of(&job(&inquiry, &[], JobState::Failed, closed)), None);
 }
 
@@ -492,7 +492,7 @@ fn an_earlier_question_goes_to_those_of_its_agencies_that_can_still_answer() {
     let again = Inquiry::again(&spec, &entries, None).unwrap();
     let there = again.there();
     let why: Vec<String> = again.reasons(&there).collect();
-    assert_eq!(why, ["ua: it has no such dataset on offer any more"]);
+    assert_eq!(why, ["ua: it no longer offers this dataset"]);
     assert_eq!(asked(&again), asked(&inquire(sql, &entries).unwrap()), "its answer is found");
     let study = approved(&["aa", "b6", "wn"]);
     assert_eq!(Inquiry::again(&spec, &entries, Some(&study)).unwrap().there(), ["aa", "b6", "wn"]);

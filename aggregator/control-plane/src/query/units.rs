@@ -1,4 +1,4 @@
-//! Units in which agencies' cards differ. A sum takes the numbers as they are: whoever asks has to know.
+//! Warns when agencies' cards give different units for a column, because sums do not convert them.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,11 @@ use super::columns::unit_of;
 use crate::catalogue::Entry;
 use crate::text::some_of;
 
-/// Most agencies that are named with a unit.
+/// Maximum number of agencies named per unit.
 const NAMED: usize = 5;
 
-/// Which card says what, a line for each column of a question whose unit is not the same at all agencies that it asks. A
-/// card that names no unit counts for nothing.
+/// Returns a warning for each queried column whose unit differs between the queried agencies. Cards without a unit are
+/// ignored.
 pub fn mixed_units(question: &JobSpec, catalogue: &[Entry]) -> Vec<String> {
     let is_asked = |entry: &&Entry| {
         let agency = entry.report.agency.as_str();
@@ -35,14 +35,14 @@ fn mixed(column: &str, asked: &[&Entry]) -> Option<String> {
     if units.len() < 2 {
         return None;
     }
-    // The odd ones first.
+    // List the rarest units first.
     let mut units: Vec<(&str, Vec<&str>)> = units.into_iter().collect();
     units.sort_by_key(|(_, agencies)| agencies.len());
     let said: Vec<String> =
         units.iter().map(|(unit, agencies)| format!("{unit} at {}", named(agencies))).collect();
     Some(format!(
-        "{column} is not in one unit: by the agencies' cards it is {}. The answer takes the numbers as they are. The \
-         agency that differs can convert its column with a mapping; its card says whom to ask",
+        "{column} has inconsistent units: according to the agencies' cards it is {}. The answer uses the numbers \
+         unconverted. The agency that differs can convert its column with a mapping; its card names a contact",
         said.join("; ")
     ))
 }

@@ -1,6 +1,4 @@
-//! What a question waits for, in words, as long as it waits.
-//!
-//! Reads what `aggregator job status` shows.
+//! Progress messages for a waiting query, derived from its job status.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,27 +9,27 @@ use tributary_wire::session::RefusalCode;
 
 use crate::jobs::status::JobStatus;
 
-/// How long nothing has to be said about what is usual.
+/// Ordinary waits are not reported during this initial period.
 const USUAL: Duration = Duration::from_secs(3);
 
-/// Agencies for which a job cannot begin, and what the aggregator says of it.
+/// The agencies that prevent a job from starting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Missing {
     /// The agencies.
     pub agencies: Vec<String>,
-    /// Why.
+    /// The reason, for display.
     pub why: String,
 }
 
 impl Missing {
-    /// Whom a waiting job lacks; `None` if it lacks nobody.
+    /// Returns the agencies that a waiting job lacks, if any.
     pub fn of(status: &JobStatus) -> Option<Self> {
         let (agencies, why) = match status.wait_reason.as_ref()? {
             WaitReason::AgenciesMissing { agencies } => {
-                (agencies, "it is not there with this dataset")
+                (agencies, "it is not connected with this dataset")
             }
             WaitReason::AgenciesOutdated { agencies } => {
-                (agencies, "its software is too old for this question, and needs an update")
+                (agencies, "its software is too old for this query, and needs an update")
             }
             WaitReason::Held
             | WaitReason::ProjectNotJoined { .. }
@@ -43,10 +41,10 @@ impl Missing {
         Some(Self::new(agencies, why))
     }
 
-    /// Whose answer a job has waited for until its time was over, by the reason for which it ended.
+    /// Returns the agencies that did not accept a job before its deadline, if it ended for that reason.
     pub fn until_the_end(status: &JobStatus) -> Option<Self> {
         let Some(EndReason::NotAccepted { agencies }) = &status.end_reason else { return None };
-        Some(Self::new(agencies, "it did not answer in time, or nobody there has decided about it"))
+        Some(Self::new(agencies, "it did not answer in time, or no data steward there has reviewed the query"))
     }
 
     fn new(agencies: &[String], why: &str) -> Self {
@@ -54,15 +52,15 @@ impl Missing {
     }
 }
 
-/// What was said about a question that waits, so that nothing is said twice.
+/// The progress lines reported so far, so that none is repeated.
 #[derive(Debug, Default)]
 pub struct Words(BTreeSet<String>);
 
 impl Words {
-    /// What is new to say after so much time.
+    /// Returns the lines that have not been reported yet, after a wait of `since`.
     pub fn new_lines(&mut self, status: &JobStatus, since: Duration) -> Vec<String> {
         let mut lines = people(status);
-        // Who waits for a person is named already.
+        // Deferrals already explain the wait.
         if since >= USUAL && lines.is_empty() {
             lines.extend(others(status));
         }
@@ -71,11 +69,11 @@ impl Words {
     }
 }
 
-/// Agencies that wait for a person or for the hour.
+/// Describes each agency that defers the query, for example for an approval or its operating hours.
 fn people(status: &JobStatus) -> Vec<String> {
     let words = |AgencyRefusal { agency, reason: why }: &AgencyRefusal| match why.cause() {
         Some(RefusalCode::NotApproved) => {
-            format!("{agency} waits for a person: a data steward there decides about the question")
+            format!("{agency} waits for a person: a data steward there must review the query")
         }
         Some(RefusalCode::OutsideHours) => {
             format!("{agency} answers at certain hours only ({why})")
@@ -85,7 +83,7 @@ fn people(status: &JobStatus) -> Vec<String> {
     status.deferrals.iter().map(words).collect()
 }
 
-/// What else keeps it.
+/// Describes any other cause of the wait.
 fn others(status: &JobStatus) -> Option<String> {
     if status.state == JobState::Waiting {
         let reason = Some(status.reason.as_str()).filter(|reason| !reason.is_empty());

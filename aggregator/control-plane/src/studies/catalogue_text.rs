@@ -1,4 +1,4 @@
-//! The catalogue for people, at a terminal and on pages.
+//! Formats catalogue entries for the terminal and the portal.
 
 use tributary_job::catalogue::{DatasetCard, Facts, card_digest};
 use tributary_render::{Section, Table};
@@ -8,39 +8,40 @@ pub use tributary_value::number::thousands;
 use crate::catalogue::{Entry, limits, search};
 use crate::studies::{AgencyStanding, Standing, StudyStatus};
 
-/// Columns that are named under a dataset.
+/// Maximum number of columns listed under a dataset.
 const COLUMNS: usize = 6;
 
-/// Titles that are named under a dataset which agencies call differently.
+/// Maximum number of titles listed for a dataset that agencies title differently.
 const TITLES: usize = 4;
 
-/// Studies that are named under a dataset.
+/// Maximum number of studies listed under a dataset.
 const STUDIES: usize = 3;
 
-/// Terms under which agencies ask for no study.
+/// The permissions under which agencies require no study.
 const OPEN: [&str; 2] = ["NRES", "GRU"];
 
-/// What was found: each dataset once, with its agencies, the columns that have one of the words, and the reader's own
-/// studies of it.
+/// Formats search results: each dataset once, with its agencies, the columns that have one of the words, and the
+/// reader's own studies of it.
 pub fn list(entries: &[Entry], words: &str, own: &[StudyStatus]) -> Vec<Section> {
     let by_name = grouped(entries.iter().map(|entry| (entry.report.dataset.as_str(), entry)));
     by_name.into_iter().map(|(name, entries)| dataset(name, &entries, words, own)).collect()
 }
 
-/// Why nothing was found, and what to do.
+/// Returns the advice for a search without results.
 pub fn nothing(words: &str) -> &'static str {
     match words.trim().is_empty() {
         true => {
-            "No agency has a dataset on offer yet. Each registers its own (`agency-node dataset add`), and they are here \
-             as soon as its node is connected"
+            "No agency offers a dataset yet. Each registers its own (`agency-node dataset add`), and they appear \
+             here once its node is connected"
         }
         false => {
-            "No dataset has all of these words. Fewer of them find more, and without any all datasets are listed"
+            "No dataset matches all of these words. Use fewer words, or none to list all datasets"
         }
     }
 }
 
-/// How the reader stands with one dataset, by own studies that are open; `None` if there is nothing to say.
+/// Describes the user's access to a dataset, given their open studies. Returns `None` if they have no study and need
+/// none.
 pub fn access(entry: &Entry, own: &[StudyStatus]) -> Option<String> {
     if let Some((study, one)) = standing(entry, own) {
         return Some(format!("study {}: {}", study.short(), one.words()));
@@ -49,7 +50,7 @@ pub fn access(entry: &Entry, own: &[StudyStatus]) -> Option<String> {
     needs_study(entry).then(|| ask.to_owned())
 }
 
-/// The reader's study that says most about a dataset, and how it stands there.
+/// Returns the user's most relevant study of a dataset, with the agency's decision.
 pub fn standing<'a>(
     entry: &Entry,
     own: &'a [StudyStatus],
@@ -83,7 +84,7 @@ fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> 
             .iter()
             .filter_map(|entry| Some((entry.report.agency.as_str(), entry.card.as_ref()?)))
     };
-    // Each agency calls its own table as it likes, and has its own terms.
+    // Titles and terms can differ between agencies.
     let titles = grouped(cards().map(|(agency, card)| (card.title.clone(), agency)));
     let terms = grouped(cards().map(|(agency, card)| (card.terms.words(), agency)));
     let whose =
@@ -133,13 +134,13 @@ fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> 
     Section::new("Dataset").about(&subject).facts(facts)
 }
 
-/// All that is known of one dataset.
+/// Builds the full description of one dataset.
 pub fn card(entry: &Entry) -> Section {
-    let (section, name) = (Section::new("What it is"), entry.name());
+    let (section, name) = (Section::new("Description"), entry.name());
     let records = thousands(entry.report.declared_records);
     let published = entry.limits().map(|own| limits::in_words(&own)).unwrap_or_default();
     let Some(card) = &entry.card else {
-        let forged = "There is a card, which is not valid and is left out.";
+        let forged = "The dataset card is not valid and is not shown.";
         return section
             .about(&format!("{name}: {records} records declared; the agency has published no card"))
             .facts(published)
@@ -161,7 +162,7 @@ pub fn card(entry: &Entry) -> Section {
     section.about(&format!("{name}: {}", card.title)).facts(facts).table(table.rows(columns))
 }
 
-/// Values by their keys, which are in the order in which they come first.
+/// Groups values by key, in the order in which the keys first appear.
 pub fn grouped<K: PartialEq, V>(pairs: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
     let mut groups: Vec<(K, Vec<V>)> = Vec::new();
     for (key, value) in pairs {

@@ -1,4 +1,4 @@
-//! Closing a study: whoever has asked for access needs it no more, and no job can name it from then on.
+//! Closes a study early, so that no new job can use it.
 
 use tributary_store::{JobState, Store};
 
@@ -8,10 +8,10 @@ use crate::error::OperationError;
 use crate::unix_now;
 use crate::view::View;
 
-/// Closes a study of `submitter`, or of anybody for whoever runs the aggregator. Returns it with what there is to know.
+/// Closes one of `submitter`'s studies, or any study for an operator. Returns it with notes for the user.
 ///
 /// # Errors
-/// [`OperationError::Refused`] for one that is over or somebody else's, and as [`status`].
+/// [`OperationError::Refused`] if the study has ended or belongs to another user, and as [`status`].
 pub async fn close(
     store: &Store,
     hash: &str,
@@ -22,16 +22,16 @@ pub async fn close(
     let study = status(view, hash).await?;
     let short = study.short();
     if study.submitter != submitter && !may_use_all(submitter) {
-        let problem = format!("study {short} is one of {}, who can close it", study.submitter);
+        let problem = format!("study {short} belongs to {}, who can close it", study.submitter);
         return Err(OperationError::Refused(problem));
     }
     if study.is_over {
-        let problem = format!("study {short} is over already: {}", study.in_short());
+        let problem = format!("study {short} has already ended: {}", study.in_short());
         return Err(OperationError::Refused(problem));
     }
     let mut bytes = [0; 32];
     hex::decode_to_slice(&study.hash, &mut bytes)
-        .map_err(|_| OperationError::Invalid(format!("no hash of a study: {}", study.hash)))?;
+        .map_err(|_| OperationError::Invalid(format!("not a study hash: {}", study.hash)))?;
     if store.close_study(&bytes, unix_now()).await? {
         tracing::info!(study = %study.hash, %submitter, "a study is closed");
         actor.note(store, Act::AccessClosed { study: study.hash.clone() }).await?;
@@ -41,7 +41,7 @@ pub async fn close(
     if !open.is_empty() {
         let open = open.join(", ");
         notes.push(format!(
-            "note: these jobs of it go on: {open}; `aggregator job cancel` ends them"
+            "note: these jobs of the study continue: {open}; `aggregator job cancel` ends them"
         ));
     }
     Ok((study, notes))

@@ -1,4 +1,4 @@
-//! Jobs that name a study: what the aggregator can tell before any agency is asked. Agencies check for themselves.
+//! Checks jobs against their study before any agency is asked. Agencies repeat these checks.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use super::{Standing, StudyStatus, asks, holders, may_use_all, status};
 use crate::error::OperationError;
 use crate::view::View;
 
-/// Checks that a job may name its study, if it names one; what its submitter should know. `kinds` is what its rounds
-/// compute.
+/// Checks that a job may use its study, if it has one, and returns notes for the submitter. `kinds` are the operations
+/// of its rounds.
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for a study that is not known, [`OperationError::Invalid`] for one that does not cover
@@ -42,18 +42,18 @@ pub async fn check_job(
         problems.push(OperationError::Refused(problem));
     } else if status.is_over {
         problems.push(OperationError::Refused(format!(
-            "study {short} was for jobs until {}: ask for access again (`aggregator access request`)",
+            "study {short} was valid until {}: ask for access again (`aggregator access request`)",
             study.until
         )));
     }
     if status.submitter != submitter && !may_use_all(submitter) {
         problems.push(OperationError::Refused(format!(
-            "study {short} is one of {}: ask for access yourself (`aggregator access request`)",
+            "study {short} belongs to {}: ask for access yourself (`aggregator access request`)",
             status.submitter
         )));
     }
     if let Some(project) = study.project.as_ref().filter(|_| study.project != spec.project) {
-        let problem = format!("study {short} is for jobs of project {project} alone");
+        let problem = format!("study {short} is only for jobs of project {project}");
         problems.push(OperationError::Invalid(problem));
     }
     if study.dataset != spec.dataset {
@@ -66,13 +66,13 @@ pub async fn check_job(
     let others: Vec<&str> = others.copied().map(Operation::name).collect();
     if !others.is_empty() {
         problems.push(OperationError::Invalid(format!(
-            "study {short} is not for {}, which the job needs: ask for access with these `operations`, too",
+            "study {short} does not allow {}, which the job needs: ask for access with these `operations`, too",
             others.join(", ")
         )));
     }
     if !spec.privacy.mode.is_private() {
         problems.push(OperationError::Invalid(format!(
-            "study {short} allows epsilon {} at most, and a job of mode \"none\" has no epsilon that could be below it",
+            "study {short} allows epsilon {} at most, and a job of mode \"none\" has no finite epsilon",
             study.epsilon
         )));
     }
@@ -136,14 +136,15 @@ pub fn refusal_at(
         .then(|| format!("study {short} is {}", answer.words()))
 }
 
-/// Which columns the approval of a study does not cover, so that data stewards have to look at the job itself.
+/// Returns notes on columns that the study's approval does not cover, for which data stewards must approve the job
+/// itself.
 async fn about_columns(
     view: &View,
     spec: &JobSpec,
     status: &StudyStatus,
 ) -> Result<Vec<String>, OperationError> {
     let (short, study) = (status.short(), &status.study);
-    // Whether an agency tells persons apart by another column its policy says.
+    // Each agency's policy, not the study, governs the person column.
     let persons = spec.person_column().map(String::as_str);
     let beside = study.columns_beside(spec, persons);
     if !beside.is_empty() {
@@ -169,7 +170,7 @@ async fn about_columns(
     let note = |(columns, agencies): (String, Vec<String>)| {
         let agencies = agencies.join(", ");
         format!(
-            "note: no card of {agencies} shows {columns}: the job waits for a data steward there, whatever study it is of"
+            "note: no card of {agencies} shows {columns}: the job waits for a data steward there, regardless of its study"
         )
     };
     Ok(by_columns.into_iter().map(note).collect())

@@ -1,4 +1,5 @@
-//! Which agencies have joined which projects, by their stored answers: only those hear of a project's studies.
+//! The agencies that have joined each project, according to their stored decisions. Only they receive the project's
+//! studies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,12 +9,12 @@ use tributary_wire::session::StudyAnswer;
 
 use crate::unix_now;
 
-/// Agencies by project and dataset, of those that somebody has asked about.
+/// The agencies that have joined, by project and dataset.
 #[derive(Default)]
 pub(super) struct Joined(BTreeMap<(String, String), BTreeSet<String>>);
 
 impl Joined {
-    /// For the projects of these studies.
+    /// Loads the agencies for the projects of these studies.
     pub(super) async fn of(store: &Store, studies: &[Study]) -> Result<Self, StoreError> {
         let keys = studies.iter().filter_map(key);
         let mut all: BTreeMap<_, BTreeSet<String>> = keys.map(|key| (key, [].into())).collect();
@@ -34,7 +35,7 @@ impl Joined {
         Ok(Self(all))
     }
 
-    /// Whether one of those studies waits for an agency to join its project.
+    /// Whether a study is withheld from an agency until it joins the project.
     pub(super) fn holds(&self, study: &Study, agency: &str) -> bool {
         key(study).and_then(|key| self.0.get(&key)).is_some_and(|joined| !joined.contains(agency))
     }

@@ -1,7 +1,8 @@
-//! Access requests: somebody writes a study, and the agencies that have its dataset say whether its jobs may run there.
+//! Studies: a researcher requests access to a dataset, and each agency that has it decides whether the study's jobs may
+//! run.
 //!
-//! The same for the command line beside the service and for calls from elsewhere; who may do it was decided before. The
-//! hub brings studies to agencies and takes their answers.
+//! Local and remote calls share this code, and are authorised before they reach it. The hub delivers studies to
+//! agencies and stores their decisions.
 
 pub mod catalogue_text;
 mod close;
@@ -39,18 +40,18 @@ pub use results::check_results;
 pub use status::{AgencyStanding, Standing, StudyStatus};
 pub use status::{OUTDATED, SHORT};
 
-/// Fewest digits of a hash that name a study.
+/// Minimum length of a study's hash prefix.
 const FEWEST_DIGITS: usize = 4;
 
 /// Half a year, seconds.
 const HALF_A_YEAR: i64 = 182 * 24 * 3600;
 
-/// A study that is on its way to the agencies.
+/// A submitted study.
 #[derive(Debug)]
 pub struct Requested {
-    /// Its identity.
+    /// The hash that identifies the study.
     pub hash: Digest,
-    /// What the requester should know: who gets it, who is not there, whose terms exclude it.
+    /// Notes for the requester on the recipients, disconnected agencies, and terms that exclude the study.
     pub notes: Vec<String>,
 }
 
@@ -92,7 +93,7 @@ pub(crate) async fn add(
     Ok(Requested { hash, notes })
 }
 
-/// All studies, the newest first, with what agencies say to them.
+/// Returns all visible studies, newest first, with the agencies' decisions.
 ///
 /// # Errors
 /// From the store.
@@ -100,12 +101,12 @@ pub async fn all(view: &View) -> Result<Vec<StudyStatus>, OperationError> {
     statuses(view, view.studies().await?).await
 }
 
-/// What agencies say to these studies or charters.
+/// Adds the agencies' decisions to these studies or charters.
 pub(crate) async fn statuses(
     view: &View,
     studies: Vec<StoredStudy>,
 ) -> Result<Vec<StudyStatus>, OperationError> {
-    // Without those that this software cannot read.
+    // Skip studies that this version cannot parse.
     let read = |stored: StoredStudy| Some((Study::from_canonical(&stored.text).ok()?, stored));
     let (studies, stored): (Vec<_>, Vec<_>) = studies.into_iter().filter_map(read).unzip();
     let (moment, mut all) = (Moment::now(view, &studies).await?, Vec::new());
@@ -115,7 +116,7 @@ pub(crate) async fn statuses(
     Ok(all)
 }
 
-/// One study, by its hash or the beginning of it, with what agencies say to it.
+/// Returns the status of the study with this hash prefix.
 ///
 /// # Errors
 /// As [`resolve`].
@@ -124,7 +125,7 @@ pub async fn status(view: &View, hash: &str) -> Result<StudyStatus, OperationErr
     statuses(view, vec![stored]).await?.pop().ok_or_else(|| unknown(hash))
 }
 
-/// The study whose hash begins so.
+/// Returns the stored study with this hash prefix.
 ///
 /// # Errors
 /// As [`named`].
@@ -132,7 +133,7 @@ pub async fn resolve(view: &View, hash: &str) -> Result<StoredStudy, OperationEr
     named(view.studies().await?, hash, |study| hex::encode(study.hash))
 }
 
-/// The one of these studies whose hash begins so.
+/// Selects the only item of `all` with this hash prefix.
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for none of them, [`OperationError::Invalid`] for several or for too few digits.
@@ -157,36 +158,36 @@ pub fn named<T>(
     }
 }
 
-/// The last day of a study whose requester has not thought of one: half a year from now on.
+/// Returns a study's default end date, half a year from now.
 pub fn usual_end() -> String {
     utc_day(unix_now() + HALF_A_YEAR)
 }
 
 /// Whether a study's last day is over.
 pub fn is_over(study: &Study, at: i64) -> bool {
-    // Days in this form are in the order of their letters.
+    // ISO dates sort correctly as strings.
     study.until < utc_day(at)
 }
 
-/// Whether somebody may use the studies of others, and ask for any number: whoever runs the aggregator.
+/// Whether the submitter is an operator, who may use any study and has no quota.
 fn may_use_all(submitter: &str) -> bool {
     submitter == LOCAL
         || matches!(submitter.parse::<Member>(), Ok(Member::Person(Role::Operator, _)))
 }
 
-/// A study that is known already has to be that of whoever asks for it again.
+/// Checks that an identical stored study belongs to the same requester and is still open.
 async fn check_same(store: &Store, again: &StoredStudy) -> Result<(), OperationError> {
     let all = store.studies().await?;
     let problem = match all.iter().find(|known| known.hash == again.hash) {
         Some(known) if known.submitter == again.submitter => match known.ended_at {
             None => return Ok(()),
             Some(_) => {
-                "you have closed the same study today: change a word of it, such as its title"
+                "you closed an identical study today: change something, such as its title"
                     .to_owned()
             }
         },
         Some(known) => format!(
-            "{} has asked for the very same today, and that study has ended: write another title or purpose",
+            "{} requested an identical study today, and that study has ended: change the title or purpose",
             known.submitter
         ),
         None => StoreError::Gone(again.submitter.clone()).to_string(),
@@ -194,7 +195,7 @@ async fn check_same(store: &Store, again: &StoredStudy) -> Result<(), OperationE
     Err(OperationError::Refused(problem))
 }
 
-/// Who has the dataset of a study and is asked, by agency.
+/// Returns the catalogue entries that a study addresses, by agency. Fails if there are none.
 async fn concerned(view: &View, study: &Study) -> Result<Vec<Entry>, OperationError> {
     let entries = holders(view, study).await?;
     if !entries.is_empty() {
@@ -206,23 +207,23 @@ async fn concerned(view: &View, study: &Study) -> Result<Vec<Entry>, OperationEr
         (
             "agencies",
             format!(
-                "none of them has a dataset {dataset}; without this line all are asked that have it"
+                "none of them has a dataset {dataset}; omit this line to ask all agencies that have it"
             ),
         )
     } else {
         let meant = nearest(dataset, offered.iter().map(|offer| offer.dataset.as_str()));
-        let meant = meant.map(|meant| format!("; is {meant} meant?")).unwrap_or_default();
+        let meant = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
         (
             "dataset",
             format!(
-                "no agency has {dataset}{meant}. `aggregator catalogue search` shows what there is"
+                "no agency has {dataset}{meant}. `aggregator catalogue search` lists the available datasets"
             ),
         )
     };
     Err(OperationError::InvalidField { field, problem, option: None })
 }
 
-/// The same where it may be nobody.
+/// Returns the catalogue entries that a study addresses, by agency. The list may be empty.
 async fn holders(view: &View, study: &Study) -> Result<Vec<Entry>, OperationError> {
     let dataset = study.dataset.as_str();
     let mut entries = catalogue::find(view, &Wanted::Words(Text::clipped(dataset))).await?;
@@ -238,7 +239,8 @@ fn asks(study: &Study, agency: &str) -> bool {
     study.agencies.is_empty() || study.agencies.iter().any(|named| named == agency)
 }
 
-/// What can be foretold: who gets a study, who is not there, and whose terms exclude it.
+/// Builds the requester's notes on the recipients, disconnected agencies, hidden columns, and terms that exclude the
+/// study.
 fn notes(study: &Study, entries: &[Entry], joined: &Joined) -> Vec<String> {
     let has = |name: &str| entries.iter().any(|entry| entry.report.agency.as_str() == name);
     let (held, asked): (Vec<&Entry>, Vec<&Entry>) =
@@ -287,14 +289,14 @@ fn notes(study: &Study, entries: &[Entry], joined: &Joined) -> Vec<String> {
     notes
 }
 
-/// Who has what, and who is there.
+/// A snapshot of the agencies' datasets and connections, from which statuses are derived.
 struct Moment {
     at: i64,
     /// Agencies by the datasets that they have.
     offered: BTreeMap<String, BTreeSet<String>>,
     connected: BTreeSet<String>,
     revoked: BTreeSet<String>,
-    /// What an agency says about these is not seen either.
+    /// Hidden datasets, whose agencies' decisions are hidden too.
     hidden: HiddenDatasets,
     joined: Joined,
 }

@@ -1,5 +1,5 @@
-//! Who gets the model or the answer of a job that names a study: agencies have approved one person's purpose, and
-//! whoever has another one asks for access.
+//! Access to the model or answer of a study's job. Agencies approved one researcher's purpose, so other researchers
+//! need their own study.
 
 use tributary_store::Store;
 use tributary_transport::{Member, Role};
@@ -9,7 +9,8 @@ use crate::error::OperationError;
 use crate::jobs::StoredJob;
 use crate::view::View;
 
-/// Checks that somebody may have what a job has found. Operators and auditors may: they see to the federation.
+/// Checks that `member` may access a job's results. Operators and auditors always may, because they oversee the
+/// federation.
 ///
 /// # Errors
 /// [`OperationError::Refused`] for a researcher whose study it is not, or if the job is too damaged to tell.
@@ -28,8 +29,8 @@ pub async fn check_results(
         return Ok(());
     }
     Err(OperationError::Refused(format!(
-        "job {} is of a study of {}, whose purpose the agencies have approved: ask for access yourself (`aggregator \
-         access request`)",
+        "job {} belongs to a study of {}, whose purpose the agencies have approved: ask for access yourself \
+         (`aggregator access request`)",
         job.id, study.submitter
     )))
 }

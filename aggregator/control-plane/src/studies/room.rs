@@ -1,7 +1,7 @@
-//! How many studies there may be: somebody who opens and closes them in a loop fills no disk, here or at an agency.
+//! Quotas on studies, so that opening and closing them in a loop cannot fill a disk at the aggregator or an agency.
 //!
-//! Nobody has to be asked before a study is there, so that a person's number of them is bounded: those that are open, and
-//! those of a day. Of those that were closed the longest closed go first, except where a job names them.
+//! Creating a study needs no approval, so each user's open studies and daily submissions are limited. Closed studies
+//! are deleted oldest first, unless a job refers to them.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +12,14 @@ use tributary_value::calendar::DAY;
 use super::is_over;
 use crate::error::OperationError;
 
-/// Studies of one person that may be open at a time: every agency gets all of them in every session.
+/// Maximum number of open studies per user. Every agency receives all of them in every session.
 pub(super) const MOST_OPEN: usize = 100;
 
-/// Studies that one person may ask for in [`DAY`], whatever became of them, and most of theirs that are kept once they are
-/// closed and no job names them.
+/// Maximum number of studies that a user may submit per [`DAY`]. It also limits the user's retained closed studies that
+/// no job refers to.
 pub(super) const MOST_A_DAY: usize = 2 * MOST_OPEN;
 
-/// Checks that somebody may ask for one study more.
+/// Checks that a user may submit another study.
 pub(super) async fn check(store: &Store, submitter: &str, at: i64) -> Result<(), OperationError> {
     let is_open = |study: &&StoredStudy| {
         study.ended_at.is_none()
@@ -29,21 +29,21 @@ pub(super) async fn check(store: &Store, submitter: &str, at: i64) -> Result<(),
     own.retain(|study| study.submitter == submitter);
     if own.iter().filter(|study| study.at > at - DAY).count() >= MOST_A_DAY {
         return Err(OperationError::Refused(format!(
-            "{submitter} has asked for {MOST_A_DAY} studies within a day, and closing them makes no room: use one of those \
-             that are open (`aggregator access list`), or ask again tomorrow"
+            "{submitter} has requested {MOST_A_DAY} studies within a day, including closed ones: use an open study \
+             (`aggregator access list`), or ask again tomorrow"
         )));
     }
     if own.iter().filter(is_open).count() < MOST_OPEN {
         return Ok(());
     }
     Err(OperationError::Refused(format!(
-        "{MOST_OPEN} studies of {submitter} are open already: use one of them (`aggregator access list`), or close one \
-         (`aggregator access close`)"
+        "{MOST_OPEN} studies of {submitter} are already open: use one of them (`aggregator access list`), or close \
+         one (`aggregator access close`)"
     )))
 }
 
-/// Takes the longest closed studies of somebody away, where there are too many that no job names: none can name them any
-/// more.
+/// Deletes a user's oldest closed studies beyond the limit, unless a job refers to them. No new job can refer to a
+/// closed study.
 pub(super) async fn make(store: &Store, submitter: &str) -> Result<(), OperationError> {
     let mut closed = store.studies().await?;
     closed.retain(|study| study.submitter == submitter && study.ended_at.is_some());
@@ -57,12 +57,12 @@ pub(super) async fn make(store: &Store, submitter: &str) -> Result<(), Operation
     let oldest: Vec<[u8; 32]> = closed.iter().skip(MOST_A_DAY).map(|study| study.hash).collect();
     if !oldest.is_empty() {
         store.forget_studies(&oldest).await?;
-        tracing::info!(%submitter, studies = oldest.len(), "closed studies that no job names are forgotten");
+        tracing::info!(%submitter, studies = oldest.len(), "closed studies that no job names are deleted");
     }
     Ok(())
 }
 
-/// Whatever in a text looks like a hash: cheaper than to read every specification.
+/// Returns every 64-digit hex string in a text, which is cheaper than parsing each specification.
 fn hashes_in(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_ascii_hexdigit()).filter(|word| word.len() == 64)
 }

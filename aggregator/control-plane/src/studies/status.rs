@@ -1,6 +1,6 @@
-//! Where a study stands: what each agency says to it, for people, as JSON, and for jobs that name it.
+//! A study's status with each agency's decision, for display, JSON output and job checks.
 //!
-//! Must not know: the store and the connections.
+//! This module must stay independent of the store and of connections.
 
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
@@ -20,22 +20,22 @@ pub const SHORT: usize = 12;
 /// A study, as `access status --json` prints it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct StudyStatus {
-    /// Its hash, hexadecimal: what jobs name.
+    /// The hex hash by which jobs refer to the study.
     pub hash: String,
-    /// What is asked for, by whom and on which day.
+    /// The request, with its author and date.
     pub study: Study,
-    /// Who asks: role and name, or `local` for the aggregator's own machine.
+    /// The requester's role and name, or `local` for the aggregator's own machine.
     pub submitter: String,
     /// Whether its last day is over, or it has ended before.
     pub is_over: bool,
-    /// The day on which it was closed, or ended with the access of whoever asked for it.
+    /// The date on which the study was closed, or ended because its requester lost access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_on: Option<String>,
     /// The agencies that it concerns, by name.
     pub agencies: Vec<AgencyStanding>,
 }
 
-/// What an agency says to a study.
+/// An agency's decision on a study.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgencyStanding {
     /// The agency.
@@ -44,44 +44,44 @@ pub struct AgencyStanding {
     pub standing: Standing,
     /// Until when it has approved the study, Unix seconds.
     pub until: Option<i64>,
-    /// Since when it says so, Unix seconds; absent without an answer.
+    /// The time of the answer, in Unix seconds; absent without an answer.
     pub since: Option<i64>,
-    /// What a data steward has written for the requester with a refusal.
+    /// The data steward's message to the requester with a refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
-/// How a study stands at an agency.
+/// The approval state of a study at an agency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Standing {
-    /// It has not answered, and is not connected.
+    /// The agency has not answered and is not connected.
     Away,
-    /// It is connected and has not answered: it was asked a moment ago, or its software knows no studies.
+    /// The agency is connected but has not answered: it was just asked, or its software does not support studies.
     Unanswered,
     /// A data steward there has yet to decide.
     Waits,
     /// Jobs of the study may run there.
     Approved,
-    /// It was approved, and the approval is over.
+    /// The approval has expired.
     Ended,
     /// A data steward has refused it, or taken the approval back.
     Refused,
-    /// The dataset's terms exclude what it is for.
+    /// The dataset's terms exclude the study's purpose.
     Terms,
     /// The agency has no such dataset.
     UnknownDataset,
     /// Its software cannot read the study.
     Outdated,
-    /// It has not joined the study's project, and so has not heard of the study.
+    /// The agency has not joined the study's project, so it has not been offered the study.
     NotJoined,
 }
 
-/// The word that stands for that in the place of an answer.
+/// The value that is stored instead of an answer if an agency's software cannot read the study.
 pub const OUTDATED: &str = "outdated";
 
 impl Standing {
-    /// By the word of an answer; `None` for one that this software does not know.
+    /// Parses a stored answer. Returns `None` for an unknown value.
     pub(super) fn of(word: &str) -> Option<Self> {
         if word == OUTDATED {
             return Some(Self::Outdated);
@@ -104,13 +104,13 @@ impl AgencyStanding {
         self.until.map(end).unwrap_or_default()
     }
 
-    /// In words, without the agency's name.
+    /// Describes the decision, without the agency's name.
     pub fn words(&self) -> String {
         let until = || self.until_text();
         match self.standing {
-            Standing::Away => "not connected: it is asked when it is".to_owned(),
+            Standing::Away => "not connected: it will be asked when it connects".to_owned(),
             Standing::Unanswered => {
-                "no answer yet; software that knows no studies gives none".to_owned()
+                "no answer yet; software without support for studies never answers".to_owned()
             }
             Standing::Waits => "waits for a data steward there".to_owned(),
             Standing::Approved => format!("approved until {}", until()),
@@ -123,7 +123,7 @@ impl AgencyStanding {
             },
             Standing::Terms => "refused: the dataset's terms exclude it".to_owned(),
             Standing::UnknownDataset => "has no such dataset".to_owned(),
-            Standing::NotJoined => "not asked before it has joined the project".to_owned(),
+            Standing::NotJoined => "not asked until it has joined the project".to_owned(),
             Standing::Outdated => {
                 "not asked: its software is too old for a study that names its columns or a project"
                     .to_owned()
@@ -132,7 +132,7 @@ impl AgencyStanding {
     }
 }
 
-/// Until when an approval holds: its last day if it ends with that, else the minute.
+/// Formats an approval's expiry: its last day if it ends at midnight, and otherwise the minute.
 fn end(at: i64) -> String {
     if at % 86_400 == 0 {
         return utc_day(at - 1);
@@ -150,7 +150,8 @@ impl StudyStatus {
         self.hash.get(..SHORT).unwrap_or(&self.hash)
     }
 
-    /// Whether whoever asked for it has closed it. What ends with somebody's access is kept under another name.
+    /// Whether the study was closed deliberately. A study that ended with a revocation is stored under a changed
+    /// submitter name.
     pub fn is_closed(&self) -> bool {
         self.ended_on.is_some() && member_of(&self.submitter) == self.submitter
     }
@@ -189,14 +190,14 @@ impl StudyStatus {
         format!("approved by {approved} of {all}; {ends} {until}")
     }
 
-    /// A line for people.
+    /// Formats the study's line in lists.
     pub fn to_line(&self) -> String {
         let Study { title, dataset, .. } = &self.study;
         let (short, stands) = (self.short(), self.in_short());
         format!("{short}  {dataset}  {stands}  {}  {title}", self.submitter)
     }
 
-    /// What is asked for, and what the agencies say.
+    /// Builds the sections on the request and on the agencies' decisions.
     pub fn sections(&self) -> [Section; 2] {
         let study = &self.study;
         let commercial = if study.commercial { "commercial" } else { "not commercial" };
@@ -226,16 +227,16 @@ impl StudyStatus {
         let row = |one: &AgencyStanding| {
             [one.agency.clone(), one.words(), one.since.map(utc_day).unwrap_or_default()]
         };
-        let answers = Table::of_words("What each agency says", ["agency", "says", "since"]);
+        let answers = Table::of_words("Each agency's decision", ["agency", "says", "since"]);
         let subject = format!("{}: {}", self.short(), study.title);
         [
-            Section::new("What is asked for").about(&subject).facts(facts),
-            Section::new("What the agencies say")
+            Section::new("The request").about(&subject).facts(facts),
+            Section::new("Agency decisions")
                 .table(answers.rows(self.agencies.iter().map(row))),
         ]
     }
 
-    /// From an aggregator elsewhere. What a terminal would obey and not show becomes a blank.
+    /// Parses a status from a remote aggregator, replacing control characters with spaces.
     ///
     /// # Errors
     /// If this is not a status, or the study in it has another hash.
@@ -243,7 +244,7 @@ impl StudyStatus {
         let mut status: Value = serde_json::from_str(json)?;
         clean(&mut status);
         let status: Self = serde_json::from_value(status)
-            .context("a study that this software cannot read: is the aggregator's newer?")?;
+            .context("this software cannot read the study: is the aggregator's version newer?")?;
         let text = status.study.to_canonical()?;
         let hash = study_digest(text.as_bytes()).to_string();
         ensure!(

@@ -1,5 +1,4 @@
-//! Studies over a store in which `nih` has the flights: what a requester hears, where they stand, and which jobs may name
-//! them.
+//! Tests of studies on a store in which `nih` has `flights`: submission notes, statuses and job checks.
 
 use std::sync::Arc;
 
@@ -50,7 +49,7 @@ impl Scene {
         assert!(self.store.put_answer(&study.0, &answer).await.unwrap());
     }
 
-    /// Agencies with their standings.
+    /// Returns each agency's approval state.
     async fn standings(&self, study: &Digest) -> Vec<(String, Standing)> {
         let status = status(&View::whole(&self.store), &study.to_string()).await.unwrap();
         status.agencies.into_iter().map(|one| (one.agency, one.standing)).collect()
@@ -83,12 +82,12 @@ async fn what_nobody_could_answer_is_refused_with_what_to_do() {
     let scene = Scene::new().await;
     let ada = "researcher/ada";
     let said = scene.refuses(&FILE.replace("flights", "flight"), ada).await;
-    assert!(said.contains("no agency has flight; is flights meant?"), "{said}");
+    assert!(said.contains("no agency has flight; did you mean flights?"), "{said}");
     let said = scene.refuses(&format!("agencies = [\"va\"]\n{FILE}"), ada).await;
     assert!(said.contains("none of them has a dataset flights"), "{said}");
     let wrong = FILE.replace("epsilon = 2", "epsilon = 0").replace("2999", "2001");
     let said = scene.refuses(&wrong, ada).await;
-    assert!(said.contains("epsilon: above 0") && said.contains("until: is over already"), "{said}");
+    assert!(said.contains("epsilon: above 0") && said.contains("until: is in the past"), "{said}");
     let agencies: Vec<String> = (0..1000).map(|i| format!("\"{i:063}\"")).collect();
     let long = format!("agencies = [\"nih\", {}]\n{FILE}", agencies[1..].join(", "));
     let said = scene.refuses(&long, ada).await;
@@ -116,7 +115,7 @@ async fn one_person_has_so_many_open_studies_and_who_runs_the_service_any() {
     }
 }
 
-/// Somebody opens and closes one after the other: agencies are asked about each, and all are kept at first.
+/// A user opens and closes studies in a loop. Agencies receive each one, and all are retained at first.
 #[tokio::test]
 async fn studies_that_were_closed_count_for_a_day_and_the_longest_closed_make_room() {
     let scene = Scene::new().await;
@@ -188,7 +187,7 @@ async fn each_agency_stands_where_its_newest_answer_says() {
         assert!(text.contains(&line), "{line}{text}");
     }
 
-    // Elsewhere it is read as it was written, and no other study passes for it.
+    // The status survives a JSON round trip, and a different study is not accepted in its place.
     let json = serde_json::to_string(&status).unwrap();
     assert_eq!(StudyStatus::from_afar(&json).unwrap(), status);
     let other = StudyStatus::from_afar(&json.replace("Delays by hour", "Delays by name"));
@@ -241,9 +240,9 @@ async fn a_job_names_an_open_study_of_its_submitter_about_its_dataset() {
         assert!(said, "{notes:?}");
     }
     for (spec, who, words) in [
-        (flights.clone(), "researcher/bob", "is one of researcher/ada"),
+        (flights.clone(), "researcher/bob", "belongs to researcher/ada"),
         (spec(&whole, "toy"), "researcher/ada", "about the dataset flights, and the job about toy"),
-        (spec(&narrow, "flights"), "researcher/ada", "is not for statistics"),
+        (spec(&narrow, "flights"), "researcher/ada", "does not allow statistics"),
         (spec(&"00".repeat(32), "flights"), "researcher/ada", "no study 0000"),
     ] {
         let said = submit(&spec, who).await.unwrap_err();
@@ -299,12 +298,12 @@ async fn whoever_asked_closes_a_study_and_no_job_names_it_any_more() {
         let done = close(&scene.store, &study[..8], who, &scene.actor).await;
         done.map(|(_, notes)| notes).map_err(|error| error.to_string())
     };
-    assert!(close("researcher/eve").await.unwrap_err().contains("is one of researcher/ada"));
+    assert!(close("researcher/eve").await.unwrap_err().contains("belongs to researcher/ada"));
     let notes = close("researcher/ada").await.unwrap();
     assert!(notes.len() == 1 && notes[0].contains(&running), "{notes:?}");
     assert!(close("researcher/ada").await.unwrap_err().contains("closed on "));
     let said = submit().await.unwrap_err().to_string();
     assert!(said.contains("closed on "), "{said}");
     let said = scene.refuses(FILE, "researcher/ada").await;
-    assert!(said.contains("closed the same study today"), "{said}");
+    assert!(said.contains("closed an identical study today"), "{said}");
 }

@@ -1,14 +1,14 @@
-//! Agencies that are further than this aggregator: then its state is an older one, restored from a
-//! backup, and their rounds cannot be made again.
+//! Detects agencies that are ahead of the aggregator. Its state was then restored from an older backup, and the missing
+//! rounds cannot be repeated.
 //!
-//! Must not know: backups, and what is in a round.
+//! This module must stay independent of backups and of a round's contents.
 
 use super::members::Member;
 use super::{Coordinator, Stage};
 use crate::event::{DurableUpdate, Effect};
 
 impl Coordinator {
-    /// Why an agency that has more than this aggregator cannot take part.
+    /// Returns the reason why an agency cannot take part if it has a later round or epoch than the aggregator.
     pub(super) fn ahead(&self, member: &Member) -> Option<String> {
         let here = self.state.completed;
         match (member.resume.completed, member.resume.epoch) {
@@ -25,7 +25,7 @@ impl Coordinator {
         }
     }
 
-    /// Begins no further attempt, and ends the job at no agency: with the newest state it goes on.
+    /// Stops further attempts without ending the job at any agency, so that it can resume with the newest state.
     pub(super) fn halt(&mut self, reason: String, effects: &mut Vec<Effect>) {
         if self.halted.is_none() {
             effects.push(Effect::Note(reason.clone()));
@@ -35,22 +35,23 @@ impl Coordinator {
         effects.push(self.persist(DurableUpdate::default()));
     }
 
-    /// The model does not come back from scratch space. What is certified is stored, so the job need not end.
+    /// Halts because the model cannot be read from scratch space. The certified state is stored, so the job need not
+    /// end.
     pub(super) fn lose_state(&mut self, error: &std::io::Error, effects: &mut Vec<Effect>) {
         let reason = format!(
             "the model cannot be read from its scratch file in the data directory: {error}. The job waits: check the \
-             disk and start the service again; it goes on from its last certified round"
+             disk and start the service again; it resumes from its last certified round"
         );
         self.halt(reason, effects);
     }
 
-    /// Why the job cannot go on, if at least one honest agency is ahead. Up to C may say so and lie:
-    /// those just sit out.
+    /// Returns a reason to halt if more than C agencies, and so at least one honest one, claim to be ahead. Up to C may
+    /// be lying, and are only left out.
     pub(super) fn behind(&self) -> Option<String> {
         self.behind_more_than(usize::from(self.job.plan().thresholds.corrupt))
     }
 
-    /// Why the job cannot go on, if more than so many agencies say that they are ahead.
+    /// Returns a reason to halt if more than `tolerated` agencies claim to be ahead.
     pub(super) fn behind_more_than(&self, few: usize) -> Option<String> {
         let ahead = self.members_where(|m| m.connected && self.ahead(m).is_some());
         if ahead.len() <= few {
@@ -58,11 +59,10 @@ impl Coordinator {
         }
         let newest = self.members.iter().filter_map(|m| m.resume.completed).max().unwrap_or(0);
         Some(format!(
-            "this aggregator's state is older than that of its agencies (up to {newest} certified \
-             rounds, here {}): it was restored from a backup that does not hold their newest rounds, \
-             and nothing can make these rounds a second time. Ahead are {}. Nothing was released \
-             twice. The job waits: restore the newest aggregator.db and start the service again, or, if it is \
-             lost, cancel the job and submit it again",
+            "this aggregator's state is older than that of its agencies (up to {newest} certified rounds, here {}): \
+             it was restored from a backup that does not hold their newest rounds, and these rounds cannot be \
+             repeated. Agencies that are ahead: {}. Nothing was released twice. The job waits: restore the newest \
+             aggregator.db and start the service again, or, if it is lost, cancel the job and submit it again",
             self.state.completed,
             ahead.join(", ")
         ))

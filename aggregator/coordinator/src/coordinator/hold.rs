@@ -1,32 +1,32 @@
-//! Two jobs at once: a question is answered between two attempts of a training job. Whoever drives both holds one of
-//! them while the other runs.
+//! Interleaves two jobs, so that a query can run between two attempts of a training job. The driver holds one while the
+//! other runs.
 //!
-//! Must not know: the other job, and how long it may take.
+//! This module must stay independent of the other job and its duration.
 
 use super::members::Member;
 use super::{Coordinator, Stage};
 use crate::event::{Effect, Now};
 
-/// What a job would do if it were its turn.
+/// A job's readiness to use a turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// Keys are agreed on, or an attempt runs.
+    /// A key agreement or an attempt is in progress.
     Running,
-    /// It would go on at once.
+    /// The job could continue immediately.
     Ready,
     /// Agencies are about to answer.
     Asking,
-    /// It waits for people, or for agencies that are not there.
+    /// The job is waiting for approvals or for disconnected agencies.
     Away,
 }
 
 impl Coordinator {
-    /// Begins no attempt and agrees on no keys until [`Self::go_on`]. What runs comes to its end.
+    /// Starts no attempt or key agreement until [`Self::go_on`]. One that is in progress finishes.
     pub fn hold(&mut self) {
         self.on_hold = true;
     }
 
-    /// Lets a job go on that was held; does what it would have done meanwhile.
+    /// Releases a held job, and starts the step that the hold postponed.
     pub fn go_on(&mut self, now: Now) -> Vec<Effect> {
         let (mut effects, kept) = (Vec::new(), self.is_kept());
         self.on_hold = false;
@@ -38,7 +38,8 @@ impl Coordinator {
         effects
     }
 
-    /// Its agencies' time to accept begins anew if one of them is busy: for a driver who knows with what.
+    /// Restarts the acceptance deadline if an agency is busy. The driver calls this when it can attribute that to
+    /// another job.
     pub fn wait_for_busy(&mut self, now: Now) {
         if let Stage::Offering { deadline } = &mut self.stage
             && self.members.iter().any(|member| member.busy.is_some())
@@ -52,17 +53,17 @@ impl Coordinator {
         self.on_hold
     }
 
-    /// Whether no attempt runs and no keys are agreed on.
+    /// Whether neither an attempt nor a key agreement is in progress.
     pub fn rests(&self) -> bool {
         !matches!(self.stage, Stage::Keying { .. } | Stage::Running(_))
     }
 
-    /// Whether no keys are agreed on yet: agencies have to accept it, or it waits for its turn.
+    /// Whether the job is before its key agreement, waiting for acceptances or for its turn.
     pub fn is_offered(&self) -> bool {
         matches!(self.stage, Stage::Offering { .. })
     }
 
-    /// What it would do if it were its turn.
+    /// Returns the job's readiness to use a turn.
     pub fn standing(&self) -> Standing {
         let u_min = usize::from(self.job.plan().thresholds.u_min);
         let is_away = |m: &Member| {
@@ -79,12 +80,12 @@ impl Coordinator {
         }
     }
 
-    /// Milliseconds that the newest attempt took which ended without losing an agency; 0 if there was none in this process.
+    /// Returns the duration in milliseconds of the latest attempt without a dropout, or 0 if this process has had none.
     pub fn last_attempt(&self) -> u64 {
         self.last_attempt
     }
 
-    /// Whether only being held keeps it from going on.
+    /// Whether the hold is all that blocks the job.
     pub(super) fn is_kept(&self) -> bool {
         self.on_hold
             && match &self.stage {

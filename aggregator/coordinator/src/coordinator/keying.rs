@@ -1,4 +1,4 @@
-//! The epoch: every member of the roster agrees on a key with every other.
+//! The key agreement of an epoch, in which every pair of roster members agrees on a key.
 
 use tributary_secagg::{
     Abort, Fault, Limits, MAX_EPOCHS, NodeIndex, NodeMessage, NodeSet, Party, ServerEpoch,
@@ -10,16 +10,15 @@ use super::{Coordinator, Stage};
 use crate::event::{DurableUpdate, Effect, Now};
 use crate::record::KIND_EPOCH;
 
-/// Epochs of a job that are thrown away when somebody leaves while keys are agreed on. A cut line is
-/// worth another try, since whoever has no keys is out for the whole job; an agency that leaves
-/// again and again must not keep the others from beginning.
+/// Maximum number of epochs that restart because a node left during the key agreement. A retry is worthwhile, since a
+/// node without keys misses the whole job, but a node that leaves repeatedly must not block the others.
 const NEW_EPOCHS: u32 = 3;
 
 impl Coordinator {
-    /// Opens the next epoch, unless the job is held. Its number is durable before anybody hears of it.
+    /// Opens the next epoch, unless the job is held. Its number is durable before any node receives it.
     pub(super) fn start_epoch(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if self.epoch >= MAX_EPOCHS {
-            let text = format!("no agreement on keys in {MAX_EPOCHS} epochs");
+            let text = format!("key agreement failed in {MAX_EPOCHS} epochs");
             return self.end(now, EndReason::Other, text, effects);
         }
         if self.on_hold {
@@ -57,7 +56,7 @@ impl Coordinator {
         };
         match outputs {
             Ok(outputs) => {
-                // Repeating oneself does not buy time.
+                // Only progress extends the deadline; a repeated message does not.
                 if epoch.waiting_for() != waiting {
                     *deadline = now.millis + self.timeouts.step;
                 }
@@ -69,7 +68,7 @@ impl Coordinator {
         }
     }
 
-    /// Goes on without the agencies that did not answer; they sit out until the next epoch.
+    /// Continues without the agencies that did not answer; they sit out until the next epoch.
     pub(super) fn keying_deadline(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let Stage::Keying { epoch, .. } = &mut self.stage else { return };
         let waiting = epoch.waiting_for();
@@ -79,8 +78,8 @@ impl Coordinator {
         self.keying_outputs(now, outputs, effects);
     }
 
-    /// Somebody left: the first epochs are thrown away and start over when it is back, later ones
-    /// go on without it. Whoever is out of the job stops nothing.
+    /// Handles a node that leaves during the key agreement. Early epochs restart when it returns, and later ones
+    /// continue without it. Excluded nodes are ignored.
     pub(super) fn left_keying(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
         let out = self.member(node).is_none_or(|m| m.excluded.is_some());
         let Stage::Keying { left, .. } = &mut self.stage else { return };
@@ -90,7 +89,7 @@ impl Coordinator {
         if self.epoch <= NEW_EPOCHS {
             self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };
         }
-        self.blame(now, node, "left", ("left while keys were agreed on", None), effects);
+        self.blame(now, node, "left", ("left during key agreement", None), effects);
     }
 
     /// A node may give way to an older job just as the key agreement starts, which is no fault: the job returns to its offer.
@@ -129,15 +128,14 @@ impl Coordinator {
         }
     }
 
-    /// The next epoch tries again, without those that are out of the job by now, as soon as all the
-    /// others are there.
+    /// Retries with a new epoch, without the excluded nodes, as soon as all others have accepted.
     fn keying_aborted(&mut self, now: Now, abort: &Abort, effects: &mut Vec<Effect>) {
         let left = self.members.len() - self.excluded().len();
         if self.epoch >= MAX_EPOCHS || left < usize::from(self.job.plan().thresholds.u_min) {
-            let text = format!("no agreement on keys: {abort}");
+            let text = format!("key agreement failed: {abort}");
             return self.end(now, EndReason::Other, text, effects);
         }
-        effects.push(Effect::Note(format!("epoch {}: no agreement on keys: {abort}", self.epoch)));
+        effects.push(Effect::Note(format!("epoch {}: key agreement failed: {abort}", self.epoch)));
         self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };
         if self.everybody_accepted() {
             self.start_epoch(now, effects);

@@ -1,6 +1,6 @@
-//! The agencies of a job: who is there, who takes part, who sits out and why.
+//! Tracks each agency's connection, acceptance and eligibility in a job.
 //!
-//! Must not know: the protocol's phases.
+//! This module must stay independent of the protocol's phases.
 
 use std::collections::BTreeMap;
 
@@ -11,27 +11,26 @@ use super::{Coordinator, Stage};
 use crate::event::{DurableUpdate, Effect, Now, Refusal, Resume};
 use crate::record::{AgencyEntry, KIND_AGENCY};
 
-/// A node that broke the protocol this often is out of the job.
+/// The number of protocol violations at which a node is excluded from the job.
 const STRIKES: u8 = 3;
 
-/// What the coordinator knows of one agency.
+/// The coordinator's state for one agency.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Member {
     pub(super) connected: bool,
     pub(super) accepted: bool,
     pub(super) resume: Resume,
-    /// Why it does not take part yet.
+    /// The reason why the agency defers the job.
     pub(super) not_yet: Option<RefusalReason>,
-    /// What keeps it from this job, in its own words. It has a session and is not connected as far as the job knows:
-    /// it has to be asked anew.
+    /// The agency's reason for being busy. It has a session, but counts as disconnected until it gets a new offer.
     pub(super) busy: Option<String>,
-    /// What it said when it was busy last: it is asked again and again.
+    /// The previous busy reason, kept so that repeated offers do not log it again.
     busy_last: Option<String>,
-    /// Why it is out of the job, if it is.
+    /// The reason why the agency is excluded from the job, if it is.
     pub(super) excluded: Option<String>,
-    /// Attempts that it sits out because it held up, left or broke the last one.
+    /// The number of attempts for which the agency is suspended because it delayed, left or broke the last one.
     pub(super) benched: u8,
-    /// How often it broke the protocol.
+    /// The number of protocol violations.
     pub(super) strikes: u8,
 }
 
@@ -79,8 +78,8 @@ impl Coordinator {
         }
     }
 
-    /// A node leaves the running attempt. After the grant others may have charged for it: whoever
-    /// leaves then is named and sits out the next one.
+    /// Removes a node from the running attempt. After the upload grant, others may have been charged, so a node that
+    /// leaves then is logged and suspended for the next attempt.
     pub(super) fn leave_attempt(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
         let Stage::Running(attempt) = &mut self.stage else { return };
         if !attempt.cohort.contains(node) || !attempt.gone.insert(node) {
@@ -112,7 +111,7 @@ impl Coordinator {
                 self.enough_are_back(now);
             }
             Stage::Waiting { .. } => self.begin_attempt(now, effects),
-            // In the middle of its upload: it takes part already.
+            // The node reconnected during its upload, and is taking part already.
             Stage::Running(a) if a.cohort.contains(node) && !a.gone.contains(node) => {}
             Stage::Running(_) => {
                 let text = match self.fit(node) {
@@ -130,14 +129,14 @@ impl Coordinator {
         self.members.iter().all(|m| m.accepted || m.excluded.is_some())
     }
 
-    /// Whether nobody is missing who could still take part: then there is nothing to wait for.
+    /// Whether all eligible key holders have reconnected and accepted, so that waiting is pointless.
     fn everybody_is_back(&self) -> bool {
         let back = |m: &Member| m.excluded.is_some() || (m.connected && m.accepted);
         self.epoch_members().iter().all(|n| self.member(n).is_some_and(back))
     }
 
-    /// With enough agencies to begin, the others get a moment and not the whole time of a step: one
-    /// that died stays away however long everybody waits.
+    /// Shortens the wait to a tenth of a step once enough agencies are connected, because a crashed node would not
+    /// return anyway.
     fn enough_are_back(&mut self, now: Now) {
         if self.cohort().len() < usize::from(self.job.plan().thresholds.u_min) {
             return;
@@ -148,17 +147,17 @@ impl Coordinator {
         }
     }
 
-    /// Who could still take part and is not there, or was busy when it was asked last.
+    /// Returns the agencies that are disconnected or busy, but not excluded.
     pub fn away(&self) -> Vec<String> {
         self.members_where(|m| !m.connected && m.excluded.is_none())
     }
 
-    /// Who has no session and could still take part.
+    /// Returns the agencies that have no session and are not excluded.
     pub(super) fn missing(&self) -> Vec<String> {
         self.members_where(|m| !m.connected && m.busy.is_none() && m.excluded.is_none())
     }
 
-    /// Who is out of the job, each reason with the agencies that it holds for; empty if nobody.
+    /// Describes the excluded agencies, grouped by reason. Empty if there are none.
     pub(super) fn who_is_out(&self) -> String {
         let mut out: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (i, member) in self.members.iter().enumerate() {
@@ -170,9 +169,9 @@ impl Coordinator {
         out.collect::<Vec<_>>().join("; ")
     }
 
-    /// Who takes no part though a session may be there, and why.
+    /// Returns the agencies that are not taking part for a reason other than their connection, with that reason.
     pub(super) fn sits_out(&self) -> BTreeMap<String, String> {
-        // Before there are keys nobody can hold them.
+        // Missing keys are no reason before the first key agreement.
         let keyed = self.facts.is_some();
         let why = |(i, member): (usize, &Member)| {
             let node = NodeIndex(i as u16);
@@ -196,7 +195,7 @@ impl Coordinator {
         self.members.iter().enumerate().filter_map(why).collect()
     }
 
-    /// An answer of a node that is not there, or out of the job, says nothing.
+    /// Handles a refusal. It is ignored if the node is disconnected or excluded.
     pub(super) fn refused(
         &mut self,
         now: Now,
@@ -238,14 +237,14 @@ impl Coordinator {
             }
         }
         self.disconnected(now, node, effects);
-        // Other jobs wait behind it.
+        // End at once if too few agencies remain, because other jobs are queued behind this one.
         if matches!(self.stage, Stage::Waiting { .. }) {
             self.end_with_too_few(now, effects);
         }
     }
 
-    /// Whether enough agencies for a sum are left without one more. Without noise they add up with the whole roster alone,
-    /// also where the thresholds of an early version ask for fewer.
+    /// Whether enough agencies remain after excluding one more. A job without noise needs the whole roster, even if an
+    /// early manifest version's thresholds allow fewer.
     fn can_spare_one(&self) -> bool {
         let (plan, out) = (self.job.plan(), self.excluded().len());
         let left = self.members.len().saturating_sub(out);
@@ -271,7 +270,7 @@ impl Coordinator {
         }
     }
 
-    /// A node takes no part until it says that it does: its session stays, and so do its keys.
+    /// Handles a deferral. The node takes no part until it accepts, but keeps its session and keys.
     fn not_yet(
         &mut self,
         now: Now,
@@ -282,7 +281,7 @@ impl Coordinator {
         let name = self.name(node);
         let Some(member) = self.member_mut(node) else { return };
         member.accepted = false;
-        // Saying it again is no news, and fills no record.
+        // Ignore a repeated deferral, so that it cannot fill the log.
         if member.not_yet.as_ref() == Some(&reason) {
             return;
         }
@@ -298,7 +297,7 @@ impl Coordinator {
         }
     }
 
-    /// Who has the offer and has not answered, before the job's first round.
+    /// Returns the agencies that have not answered the offer, before the job's first round.
     pub(super) fn asked(&self) -> Vec<String> {
         if !matches!(self.stage, Stage::Offering { .. }) {
             return Vec::new();
@@ -316,14 +315,14 @@ impl Coordinator {
         deferrals.collect()
     }
 
-    /// Who does not take part yet and why, in words; empty if nobody.
+    /// Describes the deferring agencies with their reasons. Empty if there are none.
     pub(super) fn waits_for_people(&self) -> String {
         let said =
             self.deferrals().into_iter().map(|one| format!("{} ({})", one.agency, one.reason));
         said.collect::<Vec<_>>().join(", ")
     }
 
-    /// The same after a text.
+    /// Appends the description of any deferrals to `text`.
     pub(super) fn with_waits(&self, text: &str) -> String {
         match self.waits_for_people() {
             waits if waits.is_empty() => text.to_owned(),
@@ -331,8 +330,7 @@ impl Coordinator {
         }
     }
 
-    /// A node gives the running attempt up. Anything about another attempt is late; a second report
-    /// says nothing new and costs nothing.
+    /// Handles a node's report that it abandons the running attempt. Stale and repeated reports are ignored.
     pub(super) fn reported(
         &mut self,
         now: Now,
@@ -352,14 +350,14 @@ impl Coordinator {
         self.leave_attempt(now, node, effects);
     }
 
-    /// Whatever state a node is in, it gets the certified one before it is asked again.
+    /// Marks a node's state as unknown, so that it receives the certified state before its next attempt.
     pub(super) fn forget_state(&mut self, node: NodeIndex) {
         if let Some(member) = self.member_mut(node) {
             member.resume.completed = None;
         }
     }
 
-    /// A node broke the protocol in a way that ends its session too.
+    /// Handles a protocol fault that also closes the node's session.
     pub(super) fn fault(
         &mut self,
         now: Now,
@@ -377,7 +375,7 @@ impl Coordinator {
         self.disconnected(now, node, effects);
     }
 
-    /// A node that the protocol caught in an attempt hears nothing more of it.
+    /// Handles a node that the protocol evicted. It receives no more messages of the attempt.
     pub(super) fn evicted(
         &mut self,
         now: Now,
@@ -397,9 +395,9 @@ impl Coordinator {
         self.blame(now, node, "evicted", (why, evidence), effects);
     }
 
-    /// A node that broke the protocol sits out the next attempt, and the job after three times: two
-    /// that contradict each other look alike from here, so one time proves little. `at_once` is for
-    /// what is proven, and for what would cost everybody another agreement on keys.
+    /// Suspends a node for one attempt after a protocol violation, and excludes it after three. One violation proves
+    /// little, because the coordinator cannot tell which of two contradicting nodes is honest. `at_once` excludes it
+    /// immediately, for proven violations and those that would force a new key agreement.
     pub(super) fn penalise(&mut self, node: NodeIndex, why: &str, at_once: bool) {
         let Some(member) = self.member_mut(node) else { return };
         member.benched = 1;
@@ -421,7 +419,7 @@ impl Coordinator {
         NodeSet::of(self.job.roster().size(), out.map(|(i, _)| NodeIndex(i as u16)))
     }
 
-    /// These sit out the next attempt, if it works without them.
+    /// Suspends these nodes for the next attempt, provided that it can run without them.
     pub(super) fn suspend(&mut self, nodes: &NodeSet) {
         for node in nodes.iter() {
             if let Some(member) = self.member_mut(node) {
@@ -430,8 +428,8 @@ impl Coordinator {
         }
     }
 
-    /// Everybody who can take part and has enough peers that do; those on the bench only if it does
-    /// not work without them.
+    /// Returns the eligible nodes that have enough eligible peers. Suspended nodes are included only if the cohort
+    /// would otherwise be too small.
     pub(super) fn cohort(&self) -> NodeSet {
         let roster = self.job.roster();
         let choose = |benched_too: bool| {
@@ -441,14 +439,14 @@ impl Coordinator {
                 (there && self.fit(node).is_ok()).then_some(node)
             });
             let set = NodeSet::of(roster.size(), fit);
-            // In the sparse graph also who is connected may have too few peers that are.
+            // In the sparse graph, even a connected node may have too few connected peers.
             self.facts.as_ref().map_or(set.clone(), |facts| facts.openable(roster, &set))
         };
         let cohort = choose(false);
         if cohort.len() >= usize::from(roster.thresholds.u_min) { cohort } else { choose(true) }
     }
 
-    /// Whether an agency can be in a cohort, else why not.
+    /// Checks that a node can be in a cohort, and returns the reason if not.
     fn fit(&self, node: NodeIndex) -> Result<(), String> {
         let Some(member) = self.member(node) else {
             return Err("not in the roster".into());
@@ -468,13 +466,13 @@ impl Coordinator {
         }
     }
 
-    /// Who holds keys of the newest complete epoch.
+    /// Returns the key holders of the newest complete epoch.
     pub(super) fn epoch_members(&self) -> NodeSet {
         let nobody = || NodeSet::new(self.job.roster().size());
         self.facts.as_ref().map_or_else(nobody, |facts| facts.members.clone())
     }
 
-    /// Writes something about an agency into record and log.
+    /// Writes an incident about an agency to the job log and the service log.
     pub(super) fn blame(
         &mut self,
         now: Now,
@@ -522,7 +520,7 @@ impl Coordinator {
     }
 }
 
-/// Why an agency sits out that is out of the job.
+/// Formats the status of an agency that is excluded from the job.
 fn for_good(why: &str) -> String {
     format!("for the rest of the job ({why})")
 }

@@ -1,7 +1,7 @@
-//! The stage machine of one job: offer, key agreement, rounds, end.
+//! The state machine of one job: offer, key agreement, rounds, end.
 //!
-//! Must not know: transport, storage, clocks. It knows each agency by its index in the roster and
-//! only ever holds sums, never a single agency's vector in the clear.
+//! It must stay independent of transport, storage and clocks. It identifies agencies by roster index, and never holds a
+//! single agency's unmasked vector, only sums.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,16 +48,16 @@ pub struct Coordinator {
     members: Vec<Member>,
     stage: Stage,
     epoch: u32,
-    /// What came out of the newest epoch, also who holds its keys; what a node claims can only
-    /// take it out.
+    /// The outcome of the newest key epoch, including its key holders. A node's own claims can disqualify it, but never
+    /// add it.
     facts: Option<EpochFacts>,
     next_attempt: u16,
-    /// Why the last attempt of this process failed, to say it when no further one is left.
+    /// The cause of the last failed attempt in this process, which is reported if no attempts remain.
     last_failure: Option<String>,
     spent: u32,
     attempt_policy: AttemptPolicy,
     survivors_last: Vec<String>,
-    /// Head of the record after the newest certified round, or the job's end.
+    /// Head of the job log after the newest certified round, or the job's end.
     checkpoint: Option<Head>,
     /// No further attempt begins: the service stops.
     draining: bool,
@@ -65,25 +65,25 @@ pub struct Coordinator {
     halted: Option<String>,
     /// No further attempt begins for now: another job has its turn.
     on_hold: bool,
-    /// Milliseconds that the newest attempt took which ended without losing an agency.
+    /// Duration in milliseconds of the latest attempt without a dropout.
     last_attempt: u64,
 }
 
 enum Stage {
-    /// Every agency must be there and accept by the deadline.
+    /// Every agency must connect and accept by the deadline.
     Offering { deadline: u64 },
     /// Every agency takes part in the key agreement.
     Keying {
         epoch: Box<ServerEpoch>,
         deadline: u64,
-        /// Who left meanwhile: it is not in this epoch, also when it is back.
+        /// Nodes that left during the key agreement. They stay out of this epoch even if they reconnect.
         left: NodeSet,
     },
     /// A secure round runs.
     Running(Box<Attempt>),
-    /// Too few agencies are there to start one, or a failed attempt is let settle.
+    /// Too few agencies are connected for a round, or the job is pausing after a failed attempt.
     Waiting { deadline: u64, not_before: u64 },
-    /// Over.
+    /// The job has ended.
     Ended { end: EndReason, reason: String },
 }
 
@@ -99,30 +99,30 @@ struct Attempt {
     bytes_up: u64,
     /// Whether nodes may have charged for it.
     granted: bool,
-    /// Who left, gave up or was evicted: it hears nothing more of this attempt.
+    /// Nodes that left, gave up or were evicted. They receive no more messages of this attempt.
     gone: NodeSet,
-    /// Who left or gave up after the grant.
+    /// Nodes that left or gave up after the upload grant.
     left: NodeSet,
-    /// Who let a deadline pass.
+    /// Nodes that missed a deadline.
     late: NodeSet,
-    /// Whose turn it is to upload, and how it goes on.
+    /// The state of upload scheduling.
     turns: Turns,
-    /// Whose session broke in the middle of its upload, and until when it may be back.
+    /// Nodes that disconnected during their upload, each with its deadline for reconnecting.
     paused: BTreeMap<NodeIndex, u64>,
-    /// Sum and next state, once opened.
+    /// The sum and the next state, once the sum is unmasked.
     opened: Option<(PackedSum, SpooledState)>,
 }
 
 /// Why a coordinator cannot be made.
 #[derive(Debug, thiserror::Error)]
 pub enum CoordinatorError {
-    /// The model that it goes on from does not belong to it.
+    /// The starting model does not match the manifest.
     #[error(transparent)]
     Start(#[from] StartError),
     /// The key in use is not the manifest's.
     #[error(transparent)]
     Identity(#[from] Fault),
-    /// What was stored does not belong together.
+    /// The stored data is inconsistent.
     #[error("stored state of the job: {0}; restore a backup or submit the job again")]
     Stored(String),
 }
@@ -179,7 +179,7 @@ impl Coordinator {
         })
     }
 
-    /// Goes on after a restart from what was persisted. The model that the job started from is needed until a round
+    /// Resumes from the persisted data after a restart. The model that the job started from is needed until a round
     /// is certified.
     ///
     /// # Errors
@@ -242,7 +242,7 @@ impl Coordinator {
         Ok(new)
     }
 
-    /// How much of the machine the job may use from its next attempt on.
+    /// Sets the job's resource limits, from its next attempt on.
     pub fn set_capacity(&mut self, capacity: Capacity) {
         let config = self.config.clone();
         self.capacity = capacity;
@@ -269,7 +269,7 @@ impl Coordinator {
         self.certificate.as_ref()
     }
 
-    /// Head of the record after the newest step that nobody may take back.
+    /// Returns the head of the job log after the latest irreversible step.
     pub fn checkpoint(&self) -> Option<&Head> {
         self.checkpoint.as_ref()
     }
@@ -279,7 +279,7 @@ impl Coordinator {
         self.epoch
     }
 
-    /// A name for where the job stands, one of a fixed few.
+    /// Returns the name of the current stage, from a small fixed set.
     pub fn stage(&self) -> &'static str {
         match &self.stage {
             Stage::Offering { .. } => "offering",
@@ -313,7 +313,7 @@ impl Coordinator {
         matches!(self.stage, Stage::Ended { .. })
     }
 
-    /// Takes an event and says what is to be done.
+    /// Processes an event and returns the effects to carry out.
     pub fn handle(&mut self, now: Now, event: Event) -> Vec<Effect> {
         let mut effects = Vec::new();
         match event {
@@ -326,7 +326,7 @@ impl Coordinator {
             Event::Secagg(node, frame) => self.secagg(now, node, &frame, &mut effects),
             Event::Computing(node) => self.still_computing(now, node),
             Event::Reported { node, round, attempt, lacks_state, text } => {
-                // True whatever attempt it speaks of.
+                // A missing state matters regardless of the attempt that the report refers to.
                 if lacks_state {
                     self.forget_state(node);
                 }
@@ -367,7 +367,8 @@ impl Coordinator {
             }
             Stage::Running(_) => self.round_tick(now, effects),
             Stage::Waiting { deadline, .. } if late(*deadline) => {
-                // An end is for good at every agency; while one says that it has more, that may be true.
+                // Ending is irreversible at every agency, so halt instead if even one claims to be ahead: the claim
+                // may be true.
                 if let Some(reason) = self.behind_more_than(0) {
                     return self.halt(reason, effects);
                 }
@@ -399,7 +400,8 @@ impl Coordinator {
         update.end_reason = Some(end);
         effects.push(self.persist(update));
         let certificate = self.certificate.as_ref().map(ResultQc::encode);
-        // Also who is out of it, or busy: a node that could not go on with the job takes no other before this.
+        // Notify excluded and busy nodes too, because a node that could not continue accepts no other job until this
+        // one has ended.
         for node in (0..self.members.len() as u16).map(NodeIndex) {
             let (reason, certificate) = (reason.clone(), certificate.clone());
             effects.push(Effect::End { node, complete, reason, certificate });
@@ -407,7 +409,7 @@ impl Coordinator {
         effects.push(Effect::Finished { complete, reason });
     }
 
-    /// Appends an entry to the record. Bodies are plain JSON values, which always serialise.
+    /// Appends an entry to the job log. Bodies are plain JSON values, which always serialise.
     fn record(
         &mut self,
         update: &mut DurableUpdate,
@@ -427,7 +429,7 @@ impl Coordinator {
         Effect::Persist(Box::new(update))
     }
 
-    /// Completes a step with snapshot and progress.
+    /// Adds the snapshot, the progress and any checkpoint to an update.
     fn complete(&self, update: &mut DurableUpdate) {
         if update.certified.is_some() || update.finished.is_some() {
             update.checkpoint.clone_from(&self.checkpoint);

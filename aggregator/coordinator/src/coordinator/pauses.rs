@@ -1,19 +1,19 @@
-//! A session that breaks in the middle of an upload: what has arrived is kept for a while, and the
-//! upload goes on by the chunk that is due when the agency is back.
+//! Resumes an upload after a broken session. The received chunks are kept for a while, and the upload continues with
+//! the next chunk when the agency reconnects.
 //!
-//! Only uploads are worth it: they are the long part of a round, and their bytes are fixed, charged
-//! and the same however often they are sent. Must not know: what a chunk holds.
+//! Only uploads are resumed: they are the longest part of a round, and their bytes are already charged and identical on
+//! every transmission. This module must stay independent of a chunk's contents.
 
 use tributary_secagg::{NodeIndex, ServerPhase};
 
 use super::{Coordinator, Stage};
 use crate::event::{Effect, Now, Resume};
 
-/// An agency may be away for the time of a step divided by this.
+/// The step timeout divided by this is the time that an agency has to reconnect.
 const PART: u64 = 3;
 
 impl Coordinator {
-    /// A session is gone. In the middle of an upload that is no reason to leave the attempt yet.
+    /// Handles a lost session. During its upload a node is paused instead of leaving the attempt.
     pub(super) fn cut_off(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
         let until = now.millis + self.timeouts.step / PART;
         if let Stage::Running(attempt) = &mut self.stage
@@ -31,8 +31,8 @@ impl Coordinator {
         self.disconnected(now, node, effects);
     }
 
-    /// An agency is back. If it still has the vector it goes on where it was cut off; if not, it
-    /// leaves the attempt.
+    /// Handles a paused node that reconnects. It resumes its upload if it still has the vector, and otherwise leaves
+    /// the attempt.
     pub(super) fn back_in_upload(
         &mut self,
         now: Now,
@@ -49,11 +49,11 @@ impl Coordinator {
         }
         let chunk = attempt.round.upload_progress(node);
         let outputs = attempt.round.resume_upload(node);
-        // Whoever comes back gets the time of a turn that begins.
+        // A resumed upload gets the same time as a new one.
         attempt.upload_moved(now, self.timeouts);
         let text = match chunk {
             Some(chunk) => {
-                format!("{} is back; its upload goes on at chunk {chunk}", self.name(node))
+                format!("{} is back; its upload resumes at chunk {chunk}", self.name(node))
             }
             None => format!("{} is back and waits for its turn to upload", self.name(node)),
         };
@@ -61,7 +61,7 @@ impl Coordinator {
         self.round_outputs(now, outputs, effects);
     }
 
-    /// Whoever is away for too long leaves the attempt.
+    /// Removes nodes from the attempt whose time to reconnect has passed.
     pub(super) fn end_pauses(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let Stage::Running(attempt) = &mut self.stage else { return };
         let uploading = attempt.round.phase() == ServerPhase::Uploading;

@@ -16,7 +16,7 @@ use crate::event::{Certified, DurableUpdate, Effect, Now};
 use crate::record::{AbortEntry, KIND_ABORT, KIND_ROUND, RoundEntry};
 
 impl Coordinator {
-    /// Starts the next attempt with everybody who can take part, or waits for more.
+    /// Starts the next attempt with all eligible nodes, or waits if they are too few.
     pub(super) fn begin_attempt(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let round = self.state.completed;
         let Some(operation) = self.job.plan().next(self.state.outline()).cloned() else {
@@ -36,7 +36,7 @@ impl Coordinator {
         }
         let plan = self.job.plan();
         let most = plan.rounds + self.job.spare_attempts();
-        // Without noise an attempt costs nobody anything.
+        // A job without noise spends no privacy budget, so the limit does not apply to it.
         if self.spent >= most && plan.privacy.is_some() {
             let text = format!("all {most} attempts of the plan are spent");
             return self.end(now, EndReason::Other, text, effects);
@@ -114,12 +114,12 @@ impl Coordinator {
     /// A reason to end the job, followed by why the last attempt failed, if this process saw it.
     fn with_last_failure(&self, reason: &dyn std::fmt::Display) -> String {
         match &self.last_failure {
-            Some(last) => format!("{reason}, at last: {last}"),
+            Some(last) => format!("{reason}, last failure: {last}"),
             None => reason.to_string(),
         }
     }
 
-    /// Makes an attempt's number durable: in one step with the round before it, if that has just been certified.
+    /// Persists an attempt's number, in the same transaction as the previous round if that was just certified.
     fn persist_with_round(&self, effects: &mut Vec<Effect>) {
         let newest = effects.iter_mut().rev().find_map(|effect| match effect {
             Effect::Persist(update) => Some(update),
@@ -131,7 +131,7 @@ impl Coordinator {
         }
     }
 
-    /// Why no round follows.
+    /// Describes why the job is complete.
     fn why_over(&self) -> String {
         if self.job.plan().is_settled(self.state.outline()) {
             return "all rounds are certified but those that explain a gap between groups: the verdict on fairness left none"
@@ -170,7 +170,7 @@ impl Coordinator {
         if takes_part {
             attempt.bytes_up += frame.len() as u64;
         }
-        // Late is what can be read; what cannot be read is wrong whoever sends it.
+        // Decode first: a malformed frame is a fault even from a node outside the attempt.
         let limits = Limits::for_members(self.job.plan().thresholds.n);
         let message = match NodeMessage::decode(frame, &limits) {
             Ok(message) => message,
@@ -180,16 +180,16 @@ impl Coordinator {
                 return self.fault(now, node, &fault, effects);
             }
         };
-        // Nobody acts on what a node says that has no part in the attempt.
+        // Ignore messages from nodes outside the attempt.
         if !takes_part {
             return;
         }
-        // A frame of an attempt that is over is late, not wrong.
+        // A frame of an earlier attempt is stale, not a fault.
         if message.context() != attempt.round.ctx() {
             return;
         }
-        // Whoever uploads is alive: slow links are not cut off by a fixed limit, only by a far one.
-        // What has come before moves nothing and buys no time.
+        // Upload progress extends the deadline up to a hard limit, so that slow links are not cut off. A repeated
+        // chunk is not progress.
         let due = attempt.round.upload_progress(node);
         let handled = attempt.round.handle(node, message);
         if due.is_some() && attempt.round.upload_progress(node) != due {
@@ -210,8 +210,8 @@ impl Coordinator {
     ) {
         self.renew_deadline(now);
         let certified = outputs.iter().any(|o| matches!(o, ServerOutput::Certified(_)));
-        // The certified state is durable here before a node hears of the certificate; and a node
-        // hears the end of an attempt before the beginning of the next.
+        // Persist the certified state before any node receives the certificate, and send the end of an attempt before
+        // the start of the next.
         for output in &outputs {
             if let ServerOutput::Certified(qc) = output {
                 self.certified(now, qc.clone(), effects);
@@ -236,7 +236,7 @@ impl Coordinator {
         }
     }
 
-    /// Sends to those who are connected; what several nodes get is encoded once.
+    /// Sends a message to its connected recipients, encoding it only once.
     pub(super) fn send(&self, output: ServerOutput, effects: &mut Vec<Effect>) {
         let (nodes, message) = match output {
             ServerOutput::Send(node, message) => {
@@ -255,7 +255,7 @@ impl Coordinator {
         effects.extend(nodes.iter().filter(connected).map(|n| Effect::Secagg(n, frame.clone())));
     }
 
-    /// The sum is open: compute the state that every survivor must arrive at.
+    /// Handles the unmasked sum by computing the state that every survivor must reach.
     fn opened(&mut self, now: Now, sum: PackedSum, effects: &mut Vec<Effect>) {
         let Stage::Running(attempt) = &self.stage else { return };
         let Some(survivors) = attempt.round.survivors().map(NodeSet::len) else { return };
@@ -335,7 +335,7 @@ impl Coordinator {
 
     fn aborted(&mut self, now: Now, abort: &Abort, effects: &mut Vec<Effect>) {
         let Some(attempt) = self.take_attempt(now) else { return };
-        // Nobody has charged for what was never granted.
+        // No node is charged before the upload grant.
         let is_empty = attempt.kind == AttemptKind::Empty;
         if !attempt.granted && !is_empty {
             self.spent = self.spent.saturating_sub(1);
@@ -359,7 +359,7 @@ impl Coordinator {
         )));
         let mut update = DurableUpdate::default();
         self.record(&mut update, now, KIND_ABORT, serde_json::to_value(&entry).unwrap_or_default());
-        // A cut that broke one attempt may break the next one too: give it a moment.
+        // Back off, because the outage that broke this attempt may break the next.
         let pause = (self.timeouts.step / 10) << attempt.attempt.min(4);
         let (deadline, not_before) = (now.millis + self.timeouts.rejoin, now.millis + pause);
         self.stage = Stage::Waiting { deadline, not_before };
@@ -370,8 +370,8 @@ impl Coordinator {
         let waiting = Stage::Waiting { deadline: u64::MAX, not_before: 0 };
         match std::mem::replace(&mut self.stage, waiting) {
             Stage::Running(attempt) => {
-                // Waiting for an agency that fell silent is no measure of the job's work, and other jobs get as much time
-                // as this says before the job's next turn.
+                // Ignore attempts with dropouts: waiting for a silent agency does not measure the job's work, and this
+                // duration is the time that other jobs get before its next turn.
                 if attempt.late.is_empty() && attempt.gone.is_empty() {
                     self.last_attempt = now.millis.saturating_sub(attempt.started);
                 }
@@ -413,7 +413,7 @@ impl Coordinator {
         }
     }
 
-    /// Ends the job if nobody who may still come makes enough agencies for a sum; whether it did.
+    /// Ends the job if too few agencies could ever take part again. Returns whether it did.
     pub(super) fn end_with_too_few(&mut self, now: Now, effects: &mut Vec<Effect>) -> bool {
         let u_min = usize::from(self.job.plan().thresholds.u_min);
         let can_return = |n: &NodeIndex| self.member(*n).is_some_and(|m| m.excluded.is_none());
@@ -434,18 +434,18 @@ impl Coordinator {
             return;
         }
         let u_min = self.job.plan().thresholds.u_min;
-        // Whoever waits for a person or for the hour gets as long as people get for an offer.
+        // An agency that defers gets at least the time allowed for accepting an offer.
         let people = self.members.iter().any(|m| m.not_yet.is_some());
         let longest = self.timeouts.rejoin.max(if people { self.timeouts.gather } else { 0 });
         let far = now.millis + self.timeouts.rejoin;
         let deadline = match self.stage {
-            // Until now there was nobody to wait for.
+            // No deadline was running until now.
             Stage::Waiting { deadline: u64::MAX, .. } => now.millis + longest,
             Stage::Waiting { deadline, .. } if !people || deadline > far => deadline,
             _ => now.millis + longest,
         };
         self.stage = Stage::Waiting { deadline, not_before: now.millis + self.timeouts.step };
-        // Not all of them are disconnected: some wait for a person or for the hour.
+        // This includes agencies that are connected but defer the job.
         let away = self.members_where(|m| !m.accepted && m.excluded.is_none()).join(", ");
         let waits = if away.is_empty() { away } else { format!("; waiting for {away}") };
         effects.push(Effect::Note(format!(

@@ -1,7 +1,7 @@
-//! What a job says about itself: its progress, why it runs no round, and what it holds at its agencies.
+//! A job's status: its progress, why it runs no round, and what it holds at its agencies.
 //!
-//! Everything here is derived from the members and the stage as they are, so a job never blames agencies for a wait that is
-//! the aggregator's.
+//! Everything here is derived from the members and the stage as they are, so a job never blames agencies for a wait
+//! that is the aggregator's.
 
 use tributary_wire::reasons::{EndReason, PauseReason};
 
@@ -117,8 +117,8 @@ impl Coordinator {
         match pause {
             PauseReason::Turn => "waits for its turn beside another job".to_owned(),
             PauseReason::NotAccepted { .. } => self.with_waits("agencies look at the offer"),
-            PauseReason::AgenciesBusy { .. } => "waits for room at busy agencies".to_owned(),
-            PauseReason::TooFewAgencies { .. } => self.with_waits("too few agencies are there"),
+            PauseReason::AgenciesBusy { .. } => "waits for a free slot at busy agencies".to_owned(),
+            PauseReason::TooFewAgencies { .. } => self.with_waits("too few agencies are available"),
             PauseReason::NextAttempt => "the next attempt is about to begin".to_owned(),
             PauseReason::Handover => {
                 "its process is stopping or handing it over to another".to_owned()

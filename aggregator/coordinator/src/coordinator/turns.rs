@@ -1,7 +1,7 @@
-//! Deadlines of a running attempt: who holds it up, what buys time, and who may upload beside a
-//! stalled upload.
+//! Deadlines and upload scheduling in a running attempt: which nodes are late, what extends a deadline, and when a
+//! stalled upload admits another.
 //!
-//! Must not know: what is in a frame, and who is in the next cohort.
+//! This module must stay independent of frame contents and of cohort selection.
 
 use std::collections::BTreeMap;
 
@@ -10,23 +10,23 @@ use tributary_secagg::{NodeIndex, NodeSet, ServerPhase};
 use super::{Attempt, Coordinator, Stage};
 use crate::event::{Effect, Now, Timeouts};
 
-/// The uploads of one batch of turns may take this many times the time for training.
+/// One batch of uploads may take at most this multiple of the training timeout.
 const PATIENCE: u64 = 20;
 
-/// Turns beside the planned ones, per planned one. Every unfinished upload is kept in scratch space: with
-/// this an attempt never keeps more than `1 + EXTRA` times [`crate::Capacity::uploads`] of them,
-/// however many nodes stall.
+/// Maximum number of additional upload turns per planned one. An attempt therefore keeps at most
+/// `1 + EXTRA_TURNS_FACTOR` times [`crate::Capacity::uploads`] unfinished uploads in scratch space, however many nodes
+/// stall.
 const EXTRA: usize = 2;
 
 /// The upload turns of one attempt.
 pub(super) struct Turns {
-    /// Nodes that upload at a time unless some stall.
+    /// The number of concurrent uploads if none stalls.
     uploads: usize,
-    /// When a node's upload last went on, or its turn began. A node that had its turn stays in here.
+    /// The time at which each node's turn began or its upload last progressed. Entries are never removed.
     moved: BTreeMap<NodeIndex, u64>,
-    /// Who stalled once: another stall of the same node gives no further turn.
+    /// Nodes that have stalled. A second stall of the same node admits no further upload.
     stalled: NodeSet,
-    /// Turns beside the planned ones so far.
+    /// The number of additional turns granted so far.
     extra: usize,
 }
 
@@ -44,8 +44,8 @@ impl Turns {
         self.moved.len() > known
     }
 
-    /// Marks the nodes whose turn has brought nothing for `patience`; says how many turns more that
-    /// gives.
+    /// Marks the nodes without progress for `stall_timeout` as stalled, and returns the number of additional turns to
+    /// grant.
     fn stall(&mut self, now: u64, turns: &NodeSet, patience: u64) -> usize {
         let mut more = 0;
         for node in turns.iter() {
@@ -63,8 +63,8 @@ impl Turns {
 }
 
 impl Attempt {
-    /// An upload went on: the phase gets the time for training again, up to a far limit that grows
-    /// with the number of nodes that have to take turns.
+    /// Restarts the training timeout after upload progress, up to a hard limit that grows with the number of upload
+    /// batches.
     pub(super) fn upload_moved(&mut self, now: Now, timeouts: Timeouts) {
         let batches = self.cohort.len().div_ceil(self.turns.uploads.max(1)) as u64;
         let most = timeouts.train.saturating_mul(PATIENCE).saturating_mul(batches);
@@ -72,17 +72,17 @@ impl Attempt {
         self.deadline = far.min(now.millis.saturating_add(timeouts.train));
     }
 
-    /// Notes that a node's upload went on.
+    /// Records progress of a node's upload.
     pub(super) fn chunk_taken(&mut self, now: Now, node: NodeIndex, timeouts: Timeouts) {
         self.turns.moved.insert(node, now.millis);
         self.upload_moved(now, timeouts);
     }
 
-    /// A new step of the protocol gets its own time; so does a turn that begins.
+    /// Restarts the deadline when a protocol phase or an upload turn begins.
     fn renew(&mut self, now: Now, timeouts: Timeouts, quorum: u16) {
         let phase = self.round.phase();
         if phase != self.phase {
-            // Where a node may still be training, or has the sum to fetch, it gets the long time.
+            // Phases in which a node may be training or fetching the sum get the training timeout.
             let time = match phase {
                 ServerPhase::Acknowledging | ServerPhase::Unmasking => timeouts.step,
                 _ => timeouts.train,
@@ -99,8 +99,8 @@ impl Attempt {
                     self.upload_moved(now, timeouts);
                 }
             }
-            // The result is certain: the rest gets as long again as the others took, one step at least, and not the
-            // time of a whole training. With a large model it may still be fetching the sum.
+            // Once a quorum has signed, the remaining nodes get as long again as it took, at least one step, instead
+            // of the training timeout. With a large model they may still be fetching the sum.
             ServerPhase::Certifying => {
                 let nobody = || NodeSet::new(self.cohort.roster_size());
                 let survivors = self.round.survivors().cloned().unwrap_or_else(nobody);
@@ -117,7 +117,7 @@ impl Attempt {
 }
 
 impl Coordinator {
-    /// Looks at the deadline of the running attempt after something happened in it.
+    /// Updates the running attempt's deadline after an event.
     pub(super) fn renew_deadline(&mut self, now: Now) {
         let (timeouts, quorum) = (self.timeouts, self.job.plan().thresholds.quorum);
         if let Stage::Running(attempt) = &mut self.stage {
@@ -137,14 +137,14 @@ impl Coordinator {
         }
     }
 
-    /// Time passes for the running attempt: a deadline, or uploads that bring nothing.
+    /// Checks the running attempt for an expired deadline and for stalled uploads.
     pub(super) fn round_tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.end_pauses(now, effects);
         let step = self.timeouts.step;
         let Stage::Running(attempt) = &mut self.stage else { return };
         let outputs = if now.millis >= attempt.deadline {
             attempt.deadline = now.millis.saturating_add(step);
-            // Whoever never had a turn has not let anybody wait.
+            // A node that never had an upload turn is not late.
             attempt.late = attempt.late.union(&attempt.round.holding_up());
             attempt.round.deadline()
         } else if attempt.phase == ServerPhase::Uploading {

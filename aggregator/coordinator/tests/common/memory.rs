@@ -1,5 +1,5 @@
-//! Counts the bytes that a coordinator has allocated and that nobody has freed yet, also those that it has given out
-//! in effects; and gives it a disk, whose bytes do not count. By thread, so that tests may run side by side.
+//! Measures a coordinator's live allocations, including those passed on in effects, and provides a mock disk whose
+//! bytes are not counted. Counters are per thread, so that tests can run in parallel.
 
 #![expect(unsafe_code, reason = "an allocator")]
 
@@ -13,11 +13,11 @@ thread_local! {
     static COUNTS: Cell<bool> = const { Cell::new(false) };
     static HELD: Cell<usize> = const { Cell::new(0) };
     static PEAK: Cell<usize> = const { Cell::new(0) };
-    /// Whether this thread's disk gives nothing back.
+    /// Whether reads from this thread's mock disk fail.
     pub static UNREADABLE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// What `work` allocates counts, or does not.
+/// Runs `work` with allocation counting switched on or off.
 pub fn counting<T>(counts: bool, work: impl FnOnce() -> T) -> T {
     let before = COUNTS.replace(counts);
     let done = work();
@@ -25,12 +25,12 @@ pub fn counting<T>(counts: bool, work: impl FnOnce() -> T) -> T {
     done
 }
 
-/// The most bytes that were held since the last call.
+/// Returns the peak number of live bytes since the last call.
 pub fn peak() -> usize {
     PEAK.replace(HELD.get())
 }
 
-/// Room for values of any length.
+/// Returns scratch space on the mock disk for values of any length.
 pub fn disk() -> Scratch {
     Scratch::new(0, || Ok(Disk(Cursor::new(Vec::new()))))
 }
@@ -59,7 +59,7 @@ impl Seek for Disk {
     }
 }
 
-/// Notes in one byte behind each block whether it counts.
+/// An allocator that records in a trailing byte whether each block is counted.
 struct Marking;
 
 fn marked(layout: Layout) -> Layout {

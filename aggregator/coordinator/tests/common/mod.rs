@@ -1,5 +1,5 @@
-//! A federation of bare protocol nodes around a coordinator: no training, vectors of zeros, time by
-//! hand. Everything a coordinator wants done is done at once and in order.
+//! A test federation of minimal protocol nodes around a coordinator, with zero vectors instead of training and a manual
+//! clock. Effects are carried out immediately and in order.
 
 #![allow(clippy::unwrap_used, clippy::panic, dead_code)]
 
@@ -112,15 +112,15 @@ pub struct Federation {
     pub nodes: Vec<Node>,
     pub steps: Vec<DurableUpdate>,
     pub finished: Option<(bool, String)>,
-    /// What the log has.
+    /// The coordinator's log lines.
     pub notes: Vec<String>,
     /// States that were sent to nodes that missed rounds.
     pub states: Vec<(NodeIndex, Bytes)>,
-    /// The model that the job goes on from.
+    /// The predecessor's model.
     pub start: Option<StartModel>,
-    /// Who was sent that model.
+    /// The nodes that were sent that model.
     pub started: Vec<NodeIndex>,
-    /// Who was told that the job is over.
+    /// The nodes that were notified of the job's end.
     pub told_end: Vec<NodeIndex>,
     pub now: Now,
     queue: VecDeque<Event>,
@@ -132,12 +132,12 @@ impl Federation {
         Self::with_hidden("[]")
     }
 
-    /// With so many hidden layers of that width.
+    /// Creates a federation whose model has these hidden layer widths.
     pub fn with_hidden(hidden: &str) -> Self {
         Self::of(&JOB.replace("hidden = []", &format!("hidden = {hidden}")))
     }
 
-    /// With these lines at the end of the job.
+    /// Creates a federation with `lines` appended to the job file.
     pub fn with_lines(lines: &str) -> Self {
         Self::of(&format!("{JOB}{lines}"))
     }
@@ -154,12 +154,12 @@ impl Federation {
         Self::of_version(&format!("{job}{lines}"), MANIFEST_VERSION)
     }
 
-    /// A question, as `JobSpec::question` makes them.
+    /// Creates a federation that runs a query job.
     pub fn asking() -> Self {
         Self::of_version(QUESTION, MANIFEST_VERSION)
     }
 
-    // Without noise later versions wait for everybody, and most tests are about who is missing.
+    // In later manifest versions a job without noise waits for all agencies, but most tests need dropouts.
     fn of(job: &str) -> Self {
         Self::of_version(job, 1)
     }
@@ -168,7 +168,7 @@ impl Federation {
         Self::begun(job, version, None)
     }
 
-    /// A job from another seed that goes on from where another one stands, with new keys.
+    /// Creates a job, with a new seed and new keys, that continues the current model of `from`.
     pub fn going_on(from: &Self) -> Self {
         let job = JOB.replace("rounds = 3", "rounds = 3\nseed = 9");
         Self::begun(&job, MANIFEST_VERSION, Some(from))
@@ -275,7 +275,7 @@ impl Federation {
         self.event(Event::Connected(me, resume));
     }
 
-    /// A session of a node that says that it is further than this coordinator.
+    /// Connects a node that claims to be ahead of the coordinator.
     pub fn connect_ahead(&mut self, i: usize, rounds: u32) {
         self.nodes[i].round = None;
         let Keys::Ready(keys) = &self.nodes[i].keys else { panic!("it has no keys") };
@@ -288,7 +288,7 @@ impl Federation {
         (0..self.nodes.len()).for_each(|i| self.connect(i));
     }
 
-    /// So many nodes upload at a time.
+    /// Sets the number of concurrent uploads.
     pub fn set_uploads(&mut self, uploads: usize) {
         let uploads = uploads.try_into().unwrap();
         self.coordinator.set_capacity(Capacity { uploads, short_bytes: 0, ..Capacity::default() });
@@ -338,19 +338,19 @@ impl Federation {
         limit
     }
 
-    /// Handles all that is on its way, and nothing that follows from it: one round trip.
+    /// Handles the queued events but not those that they cause, which is one round trip.
     pub fn exchange(&mut self) {
         assert!(self.run(self.queue.len()) > 0);
     }
 
-    /// Lets time pass and everything that follows from it happen.
+    /// Advances the clock and handles all resulting events.
     pub fn pass(&mut self, millis: u64) {
         self.now.millis += millis;
         self.event(Event::Tick);
         self.run(100_000);
     }
 
-    /// Lets the job go on that was held.
+    /// Releases the job's hold.
     pub fn go_on(&mut self) {
         let effects = self.coordinator.go_on(self.now);
         self.carry_out(effects);
@@ -375,7 +375,7 @@ impl Federation {
         self.nodes.iter_mut().for_each(|n| n.online = false);
     }
 
-    /// Bodies of the record's entries of one kind.
+    /// Bodies of the job log's entries of one kind.
     pub fn entries(&self, kind: &str) -> Vec<serde_json::Value> {
         let entries = self.steps.iter().flat_map(|s| &s.entries);
         entries.filter(|e| e.kind == kind).map(|e| e.body.clone()).collect()
@@ -427,8 +427,8 @@ impl Federation {
 
     fn frame(&mut self, n: NodeIndex, frame: &[u8]) {
         let message = ServerMessage::decode(frame, &Limits::for_members(5)).unwrap();
-        // No node hears of a certificate before the state it certifies is durable: after a crash in
-        // between the nodes would be a round ahead of their coordinator, for good.
+        // No node may receive a certificate before the certified state is durable. Otherwise a crash would leave the
+        // nodes permanently one round ahead of the coordinator.
         if let ServerMessage::ResultQc(qc) = &message {
             let durable = self.steps.iter().filter_map(|s| s.certified.as_ref());
             assert!(durable.into_iter().any(|c| c.certificate == qc.encode()));

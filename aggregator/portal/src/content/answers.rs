@@ -1,4 +1,4 @@
-//! Answers to questions, computed from evidence that is checked: as `aggregator query` does it.
+//! Computes query answers from verified evidence, as `aggregator query` does.
 
 use axum::http::StatusCode;
 use maud::html;
@@ -25,11 +25,11 @@ pub struct Given {
     pub answered: Answered,
     /// The cost.
     pub cost: Option<Cost>,
-    /// Columns that are not in one unit.
+    /// Warnings about columns with mixed units.
     pub warnings: Vec<String>,
 }
 
-/// What a job asks.
+/// Returns the specification of a query job.
 ///
 /// # Errors
 /// If it trains a model, or is damaged.
@@ -37,16 +37,16 @@ pub fn question(job: &StoredJob) -> Result<&JobSpec, Problem> {
     let spec = job.spec().map_err(OperationError::from)?;
     spec.is_question().then_some(spec).ok_or_else(|| {
         let main = html! {
-            p { "This job asks nothing, it trains a model: " a href={ "/jobs/" (job.id) } { "see how it stands" } "." }
+            p { "This job is not a query; it trains a model: " a href={ "/jobs/" (job.id) } { "see its status" } "." }
         };
         Problem::saying(StatusCode::NOT_FOUND, "There is no answer", main)
     })
 }
 
-/// Gives a person the answer of a question that is done. The aggregator's own record says so, as it does by command.
+/// Loads a finished query's answer for a visitor, and writes the same audit event as the command does.
 ///
 /// # Errors
-/// If the evidence does not hold, or from the store.
+/// If the evidence fails verification, or from the store.
 pub async fn give(visitor: &Visitor, job: StoredJob, entries: &[Entry]) -> Result<Given, Problem> {
     let store = visitor.portal.store.clone();
     studies::check_results(&store, &job, visitor.person()?.0).await?;

@@ -1,4 +1,4 @@
-//! Asks a question from a form, through the same [`driver`] as `aggregator query`.
+//! Runs a query from a form, through the same [`driver`] as `aggregator query`.
 
 use serde::Deserialize;
 use tokio::sync::Semaphore;
@@ -25,58 +25,58 @@ use tributary_store::JobState;
 use crate::request::trouble::{Trouble, Wrong};
 use crate::request::visitor::Visitor;
 
-/// Whoever presses a button twice asks once: by the second time the question is there.
+/// Serialises submissions, so that after a double click the second request finds the first one's job.
 static ONE: Semaphore = Semaphore::const_new(1);
 
-/// A question as it was typed.
+/// The raw fields of the query form.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct Typed {
-    /// The text.
+    /// The SQL text.
     pub sql: String,
-    /// To how many rows a count shall be exact.
+    /// The target accuracy of a count, in rows.
     pub within: String,
-    /// Or how much noise there is.
+    /// The noise multiplier, as an alternative to `within`.
     pub noise: String,
     /// The column with the person identifier.
     pub person: String,
-    /// Hash of the study under which it is asked, or the beginning of it; [`ANY`] for the one that covers it.
+    /// The study's hash or a prefix of it, or [`ANY`] to select a covering study.
     pub study: String,
     /// The project in which it is asked, or `none`; empty for the visitor's one project that fits.
     pub project: String,
 }
 
-/// Stands for whichever of the visitor's studies covers the question, if one does.
+/// Stands for whichever of the visitor's studies covers the query, if one does.
 pub const ANY: &str = "any";
 
-/// Where a question stands that somebody wants to ask.
+/// The result of previewing a query.
 pub enum Prepared {
-    /// It was asked before.
+    /// An identical query was submitted before.
     Known {
-        /// By this job.
+        /// The earlier job's identifier.
         job: String,
-        /// Which has the answer, or else will have it.
+        /// Whether its answer is available already.
         is_done: bool,
     },
-    /// It can be asked.
+    /// The query is new and can be submitted.
     New(Box<New>),
 }
 
-/// A question that can be asked.
+/// A query that is ready to be submitted.
 pub struct New {
-    /// The job that asks it.
+    /// The query's job.
     pub spec: JobSpec,
-    /// What it costs, and how exact its answer will be.
+    /// The expected privacy cost and accuracy.
     pub forecast: Forecast,
     /// Agencies that have the dataset and are not asked, each with the reason.
     pub without: Vec<String>,
-    /// Columns that are not in one unit.
+    /// Notes on the query, and warnings about columns with mixed units.
     pub warnings: Vec<String>,
 }
 
 impl Typed {
     fn noise(&self) -> Result<Noise, Wrong> {
-        // What is no number is not within the bounds either.
+        // Unparsable input becomes NaN, which fails the range check.
         let number = |text: &str| text.parse().unwrap_or(f64::NAN);
         match (self.within.trim(), self.noise.trim()) {
             ("", "") => Ok(Noise::Multiplier(USUAL_NOISE)),
@@ -87,14 +87,14 @@ impl Typed {
                 Noise::within(number(rows)).map_err(|problem| Wrong::new("within", problem))
             }
             _ => {
-                Err(Wrong::new("noise", "it follows from the number of rows: fill in one of them"))
+                Err(Wrong::new("noise", "it is derived from the accuracy in rows: fill in only one of them"))
             }
         }
     }
 }
 
-/// The study of somebody's own that covers a question: approved somewhere, about its dataset and with its columns. Of
-/// several the one that most agencies have approved.
+/// Returns the study in `own` that covers a query's dataset and columns. If several do, it returns the one with the
+/// most approvals.
 pub fn covering<'a>(
     own: &'a [StudyStatus],
     typed: &Typed,
@@ -120,10 +120,10 @@ pub fn covering<'a>(
     own.iter().filter(covers).max_by_key(|status| status.approved().len())
 }
 
-/// Reads a question, and finds out whom it can be asked.
+/// Parses the form's query and selects its agencies.
 ///
 /// # Errors
-/// What is wrong with it, or from the store.
+/// If a field is invalid, or from the store.
 pub async fn inquire(
     visitor: &Visitor,
     typed: &Typed,
@@ -133,8 +133,7 @@ pub async fn inquire(
     let question = Question::parse(&typed.sql).map_err(|refusal| about_text(refusal.into()))?;
     let column = typed.person.trim();
     if column.is_empty() && protects_persons(question.table(), entries) {
-        let problem = "agencies protect persons in this dataset, and not single rows: name the column that tells them \
-                       apart";
+        let problem = "agencies protect persons in this dataset, and not single rows: name the column that identifies each person";
         return Err(Wrong::new("person", problem).into());
     }
     let person = (!column.is_empty()).then(|| Person { column: column.to_owned(), records: 1 });
@@ -144,10 +143,10 @@ pub async fn inquire(
     driver::inquire(&mut Backend::new(visitor), request, entries).await
 }
 
-/// Finds out whether a question was asked before, and what it costs otherwise.
+/// Finds an earlier identical query, or else forecasts the cost of a new one.
 ///
 /// # Errors
-/// Why it cannot be asked, or from the store.
+/// If the query cannot run, or from the store.
 pub async fn prepare(
     visitor: &Visitor,
     mut inquiry: Inquiry,
@@ -169,10 +168,10 @@ pub async fn prepare(
     Ok(Prepared::New(Box::new(New { spec, forecast, without, warnings })))
 }
 
-/// Asks; returns the job with the answer, which may be there already.
+/// Submits a query or reuses an earlier one, and returns the job's identifier.
 ///
 /// # Errors
-/// As [`prepare`], and for one job too many.
+/// As [`prepare`], and if the user's queue quota is reached.
 pub async fn ask(visitor: &Visitor, mut inquiry: Inquiry, reuse: Reuse) -> Result<String, Trouble> {
     // The semaphore is never closed, so this cannot fail.
     let _one = ONE.acquire().await;
@@ -224,7 +223,7 @@ impl QueryBackend for Backend<'_> {
         let (portal, (member, _)) = (&self.visitor.portal, self.visitor.person()?);
         let who = member.to_string();
         self.check_access(spec).await?;
-        // A question without a valid plan is reported beside the field with its text.
+        // A query without a valid plan is reported beside the field with its text.
         inquiry.forecast(&spec.agencies).map_err(about_text)?;
         if let Some(job) = under_way(&self.view, &spec.name, &who).await? {
             return Ok(job);
@@ -248,7 +247,7 @@ impl From<QueryError> for Trouble {
     }
 }
 
-/// This person's job of this name that is not over.
+/// Returns the user's waiting or running job with this name.
 async fn under_way(view: &View, name: &str, who: &str) -> Result<Option<String>, OperationError> {
     let jobs = tributary_control_plane::jobs::job_list::listed(view).await?;
     let goes_on = |state| matches!(state, JobState::Waiting | JobState::Training);
@@ -256,7 +255,7 @@ async fn under_way(view: &View, name: &str, who: &str) -> Result<Option<String>,
     Ok(own.find(|job| goes_on(job.state)).map(|job| job.id))
 }
 
-/// What is wrong with the text, or with whom it is for.
+/// Attributes a query error to the SQL or accuracy field.
 fn about_text(error: anyhow::Error) -> Wrong {
     match error.downcast::<Refusal>() {
         Ok(refusal) => {
@@ -270,7 +269,7 @@ fn about_text(error: anyhow::Error) -> Wrong {
     }
 }
 
-/// Which project is meant.
+/// Attributes an error to the project field.
 fn about_project(error: OperationError) -> Wrong {
     match error {
         OperationError::InvalidField { field: "project", problem, .. } => {
@@ -280,7 +279,7 @@ fn about_project(error: OperationError) -> Wrong {
     }
 }
 
-/// What is wrong with the study.
+/// Attributes an error to the study field, unless it comes from the store.
 fn about_study(error: OperationError) -> Trouble {
     match error {
         OperationError::Store(_) => error.into(),

@@ -1,4 +1,4 @@
-//! A study as somebody has typed it into a form, and the file that it stands for: that of `aggregator access request`.
+//! The study form, and its conversion to the file that `aggregator study request` takes.
 
 use serde::{Deserialize, Serialize};
 use tributary_control_plane::studies::usual_end;
@@ -6,16 +6,16 @@ use tributary_job::Operation;
 use tributary_job::catalogue::{Asked, Study};
 use tributary_settings::Mistake;
 
-/// What stands in the form.
+/// The raw fields of the study form.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct Draft {
     pub title: String,
     pub purpose: String,
     pub dataset: String,
-    /// Names with commas or blanks between them.
+    /// Agency names, separated by commas or spaces.
     pub agencies: String,
-    /// Names with commas between them: a column's may have blanks in it.
+    /// Column names, separated by commas because they may contain spaces.
     pub columns: String,
     /// Kind of research; `disease` for one that [`Self::disease`] names.
     pub research: String,
@@ -31,7 +31,7 @@ pub struct Draft {
     pub project: String,
 }
 
-/// The file, in the order of its sample.
+/// The study file, with its fields in the template's order.
 #[derive(Serialize)]
 struct File {
     title: String,
@@ -48,7 +48,7 @@ struct File {
 }
 
 impl Draft {
-    /// Before anybody has typed anything: what is usual, about this dataset.
+    /// Creates the form's default values for a dataset.
     pub fn about(dataset: String) -> Self {
         Self {
             dataset,
@@ -61,7 +61,7 @@ impl Draft {
         }
     }
 
-    /// From the fields of a form, of which `operations` comes once for each that is ticked.
+    /// Reads the posted fields. `operations` occurs once per ticked box.
     pub fn of(fields: Vec<(String, String)>) -> Self {
         let (ticked, others): (Vec<_>, _) =
             fields.into_iter().partition(|(name, _)| name == "operations");
@@ -69,7 +69,7 @@ impl Draft {
         Self { operations: ticked.into_iter().map(|(_, text)| text).collect(), ..draft }
     }
 
-    /// The file that asks for the same.
+    /// Validates the form and returns the equivalent study file.
     ///
     /// # Errors
     /// All mistakes, by field.
@@ -92,8 +92,8 @@ impl Draft {
             commercial: self.commercial == "yes",
             ethics: one_line(&self.ethics),
             operations: self.operations.clone(),
-            // What is no number is not within the bounds either.
-            // Validation refuses 0 together with all other mistakes, which it cannot do for NaN.
+            // Unparsable input becomes 0, which validation reports together with all other errors. It cannot do that
+            // for NaN.
             epsilon: self
                 .epsilon
                 .trim()
@@ -111,7 +111,7 @@ impl Draft {
     }
 }
 
-/// Studies have no line breaks, and people who describe a purpose do.
+/// Collapses whitespace, because users type line breaks and studies cannot contain them.
 fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -1,4 +1,4 @@
-//! What a job costs and how good its model is so far: from its plan, its record and its published sums.
+//! A job's privacy cost and model quality so far, from its plan, log and published sums.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,29 +12,28 @@ use tributary_store::Store;
 
 use super::records::{Records, Verified};
 
-/// Rounds by which a job's pace is judged.
+/// The number of recent rounds over which the round duration is averaged.
 const PACE: usize = 20;
 
-/// Figures of a job.
+/// The metrics on a job's page.
 #[derive(Debug, Default)]
 pub struct Figures {
-    /// The most that it can cost, every spare attempt included; absent where no noise is added.
+    /// The maximum epsilon, including all spare attempts. `None` for a job without noise.
     pub reserved: Option<Epsilon>,
-    /// What the record shows, by round.
+    /// The cumulative epsilon after each logged round.
     pub spent: Vec<f64>,
-    /// What its evaluations have said.
+    /// The evaluation results.
     pub evaluations: Vec<EvaluationPoint>,
-    /// What is to be said of its statistics and evaluations, in sentences: which columns have no spread that shows, and
-    /// which counts may have been cut off.
+    /// Warnings about columns without a measurable variance and counts that may have been truncated.
     pub remarks: BTreeSet<String>,
-    /// In how many of the sums so far each agency is.
+    /// The number of sums to which each agency has contributed.
     pub took_part: BTreeMap<String, u32>,
-    /// How long each of its last rounds has taken on average, milliseconds.
+    /// The mean duration of the recent rounds, in milliseconds.
     pub pace: Option<u64>,
 }
 
 impl Figures {
-    /// As they are now. Before all agencies have accepted the job there is only what it plans for.
+    /// Loads a job's current metrics. Before the job has a manifest, only the planned cost is available.
     ///
     /// # Errors
     /// If what is stored cannot be read, or from the store.
@@ -45,8 +44,8 @@ impl Figures {
         };
         let planned = tributary_job::Job::from_canonical(manifest)?;
         let plan = planned.plan();
-        // Sums of training are as long as the model, and nothing is to be said of them. Those about groups of people
-        // are not for everybody who sees the job.
+        // Skip training sums, which are as large as the model and yield no remarks, and fairness sums, which not every
+        // viewer of the job may see.
         let is_meant = |kind: Operation| !kind.trains() && !kind.compares_groups();
         let sums = published_sums::published(store, &job.id, plan, is_meant).await?;
         let figures = |Verified { reader, spent, .. }: &Verified| {

@@ -49,7 +49,7 @@ pub struct AgencyState {
     pub report: AgencyReport,
     /// Its node's open session.
     pub session: Option<Connected>,
-    /// Since when its node stays away because its budget book is an older one, Unix seconds.
+    /// The time since which the node has stayed disconnected because its budget ledger is outdated, in Unix seconds.
     pub away_since: Option<i64>,
     /// The newest manifest version that its node understood when it last connected.
     pub manifest_version: Option<u32>,

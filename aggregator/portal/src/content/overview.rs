@@ -1,7 +1,7 @@
-//! What the first page has for one person: what runs and waits, what came out, and the studies and datasets about which there
-//! may be news. Researchers get their own jobs and studies, operators and auditors all that they may list.
+//! The data of a user's home page: open and finished jobs, studies and datasets. Researchers get their own jobs and
+//! studies; operators and auditors get all that they may list.
 //!
-//! Reads what the other pages read, and says nothing in words.
+//! This module reads the same sources as the other pages, and formats nothing.
 
 use std::cmp::Reverse;
 
@@ -19,21 +19,21 @@ use tributary_wire::control::AgencyReport;
 use super::charts;
 use crate::request::visitor::Visitor;
 
-/// Most jobs of one state.
+/// Maximum number of jobs shown per state.
 const SHOWN: usize = 6;
 
-/// How everything stands for somebody.
+/// The data of one user's home page.
 #[derive(Debug)]
 pub struct Overview {
-    /// Whose jobs and studies these are, if not everybody's.
+    /// The user to whom the jobs and studies are restricted, if any.
     pub of: Option<String>,
     /// Jobs that run.
     pub running: Found,
     /// Jobs that wait.
     pub waiting: Found,
-    /// Jobs of others that run or wait, where they are not among those.
+    /// The number of other users' open jobs that are not listed.
     pub others: usize,
-    /// The newest jobs that are over, each with its question in short if it has asked one.
+    /// The newest finished jobs, each with a short title if it is a query.
     pub over: Vec<(JobStatus, Option<String>)>,
     /// Studies, the newest first.
     pub studies: Vec<StudyStatus>,
@@ -48,7 +48,7 @@ pub struct Overview {
 }
 
 impl Overview {
-    /// As it is now.
+    /// Loads the current overview for a visitor.
     ///
     /// # Errors
     /// From the store.
@@ -67,7 +67,7 @@ impl Overview {
         let [runs, waits, done, failed] =
             ["running", "waiting", "done", "failed"].map(|state| fitting(state, &by));
         let mut ended = [done, failed].concat();
-        // Not those of somebody who had this name before.
+        // Exclude the jobs of an earlier user with the same name.
         ended.retain(|job| is_meant(&job.submitter));
         ended.sort_by_key(|job| Reverse(job.submitted_at));
         let shown = [&runs, &waits, &ended].map(|some| some.get(..SHOWN).unwrap_or(some)).concat();

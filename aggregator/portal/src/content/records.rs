@@ -1,6 +1,7 @@
-//! Records of the jobs that people look at, verified once: a page that is loaded again parses the lines that came since.
+//! A cache of verified job logs, so that reloading a page parses only the new lines.
 //!
-//! A line that was changed can only be found by reading it, so the earlier ones are hashed again. Knows no page.
+//! The earlier lines are hashed again each time, because tampering can be detected only by reading them. This module is
+//! independent of the pages.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -12,30 +13,30 @@ use tributary_job::Job;
 use tributary_secagg::{VerifyingKey, hash};
 use tributary_store::Store;
 
-/// Jobs whose records are kept.
+/// Maximum number of cached job logs.
 const KEPT: usize = 8;
 
-/// Lines that are hashed at a time; tests have several such parts.
+/// The number of lines hashed per batch. It is small in tests, so that they cover several batches.
 const LINES: u64 = if cfg!(test) { 2 } else { 256 };
 
-/// By job, the one that was looked at last in front.
+/// Verified logs by job identifier, most recently used first.
 #[derive(Debug, Default)]
 pub struct Records(Mutex<VecDeque<(String, Verified)>>);
 
-/// A job's record as far as it was read.
+/// The verified prefix of a job log.
 #[derive(Debug, Default)]
 pub struct Verified {
-    /// Has the record.
+    /// The reader that holds the parsed log.
     pub reader: Reader,
     /// Epsilon after each of its rounds.
     pub spent: Vec<f64>,
-    /// Of its lines, by [`hashed`].
+    /// The digest of the verified lines, computed by [`hashed`].
     digest: [u8; 32],
-    /// Lines that the last look has verified.
+    /// The number of lines that the last access verified.
     new: usize,
 }
 
-/// The digest of some lines after those that have this one.
+/// Extends the digest `before` with `lines`.
 fn hashed(before: [u8; 32], lines: &[String]) -> [u8; 32] {
     let next = |before: [u8; 32], line: &String| {
         hash("tributary/portal/record/v1", &[&before, line.as_bytes()]).0
@@ -44,7 +45,7 @@ fn hashed(before: [u8; 32], lines: &[String]) -> [u8; 32] {
 }
 
 impl Verified {
-    /// Whether the stored record still begins with its lines.
+    /// Whether the stored log still starts with the verified lines.
     async fn is_unchanged(&self, store: &Store, id: &str) -> anyhow::Result<bool> {
         let (length, mut digest) = (self.reader.record().head.length, [0; 32]);
         for first in (0..length).step_by(LINES as usize) {
@@ -56,10 +57,10 @@ impl Verified {
 }
 
 impl Records {
-    /// Shows `look` the record of the job with this identifier as it is now.
+    /// Brings a job's cached log up to date and passes it to `inspect`.
     ///
     /// # Errors
-    /// If it does not hold, or from the store.
+    /// If the log fails verification, or from the store.
     pub async fn with<T>(
         &self,
         store: &Store,
@@ -76,13 +77,13 @@ impl Records {
         if length == 0 || !lines.is_empty() {
             let key = VerifyingKey::from_hex(&job.manifest().aggregator_key);
             let key = key.context("the manifest's key of the aggregator")?;
-            let (what, lines) = ("the job's record", lines.join("\n"));
+            let (what, lines) = ("the job log", lines.join("\n"));
             known.reader = known.reader.read_on(what, lines.as_bytes(), job.text(), &key.0)?;
             known.spent = charges::epsilon_by_round(known.reader.record(), job.plan())?;
         }
         let found = look(&known);
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Somebody else may have looked meanwhile.
+        // A concurrent request may have cached the same job.
         all.retain(|(other, _)| other != id);
         all.push_front((id.to_owned(), known));
         all.truncate(KEPT);

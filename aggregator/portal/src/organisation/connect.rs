@@ -1,8 +1,8 @@
-//! `/connect`: somebody types the code that their command shows, sees what it asks for, and allows it. And the two addresses
-//! at which the command asks.
+//! The `/connect` page, where a user enters a command's code, reviews the request and approves it, and the two
+//! endpoints that the command calls.
 //!
-//! It takes a sign-in at the provider of a few minutes ago. Else a certificate would make a link, the link a session, and the
-//! session the next certificate, for ever.
+//! Approval requires a recent sign-in at the provider. Otherwise a certificate could create a link, the link a session,
+//! and the session another certificate, indefinitely.
 
 use std::sync::Arc;
 
@@ -27,11 +27,11 @@ use crate::request::visitor::Visitor;
 
 const TITLE: &str = "Connect a command line";
 
-/// How old a sign-in may be when the page is opened, and when its forms are sent; seconds.
+/// Maximum age of the sign-in, in seconds, when the page is opened and when its forms are posted.
 const FRESH: u64 = 300;
 const STILL_FRESH: u64 = 900;
 
-/// What the forms of the page send.
+/// The fields of the page's forms.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Typed {
@@ -40,7 +40,7 @@ pub struct Typed {
     decision: String,
 }
 
-/// What a command sends.
+/// The form fields that a command posts.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Sent {
@@ -69,7 +69,7 @@ pub async fn page(
     Ok(PageContent::new(TITLE, main))
 }
 
-/// Shows what a code asks for, or decides about it.
+/// Shows the request that belongs to a code, or records the user's decision.
 pub async fn typed(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
@@ -96,7 +96,7 @@ pub async fn typed(
     let command = match visitor.portal.store.use_code(&code.hash(), &name, what, now).await? {
         Ok(command) => command,
         Err(CodeRefusal::Unknown) => {
-            let text = "No command waits with this code: it is mistyped, was used, or has expired.";
+            let text = "No command is waiting with this code: it is mistyped, was used, or has expired.";
             return Err(again(StatusCode::NOT_FOUND, text));
         }
         Err(CodeRefusal::TooMany) => {
@@ -118,20 +118,20 @@ pub async fn typed(
         ),
         CodeUse::Deny => (
             Act::CommandDenied { machine },
-            "The command is turned away",
-            "It gets nothing, and its code is used up.",
+            "The command is denied",
+            "It receives no certificate, and its code is no longer valid.",
         ),
     };
     visitor.note(act).await?;
     Ok(PageContent::new(title, html! { p { (text) } }))
 }
 
-/// Gives a command its code.
+/// Issues a code to a command.
 pub async fn begin(visitor: Visitor, Form(sent): Form<Sent>) -> Result<Response, Problem> {
     json(codes::begin(&visitor.portal.store, &sent.machine).await)
 }
 
-/// Tells a command how things stand.
+/// Answers a command's poll.
 pub async fn answer(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
@@ -146,7 +146,7 @@ fn json(said: anyhow::Result<impl Serialize>) -> Result<Response, Problem> {
     Ok(file("application/json", text.map_err(|error| Problem::broken(&error))?))
 }
 
-/// The person and what their forms carry, if the provider has vouched for them within so many seconds.
+/// Returns the user and the CSRF token if the user signed in at the provider within `seconds`.
 fn vouched(visitor: &Visitor, seconds: u64) -> Result<(&Member, &str), Problem> {
     let fresh = visitor.session.as_ref().filter(|session| {
         session.who.is_vouched
@@ -155,11 +155,11 @@ fn vouched(visitor: &Visitor, seconds: u64) -> Result<(&Member, &str), Problem> 
     if fresh.is_some() {
         return visitor.person();
     }
-    // Whoever has chosen a role that may do less stays in it.
+    // Keep the current role, in case the user chose a less privileged one.
     let kept = visitor.session.as_ref().filter(|session| session.who.is_vouched);
     let kept = kept.and_then(|session| role(&session.who.member));
     let main = html! {
-        p { "A command gets its certificate from somebody who has just signed in." }
+        p { "To approve a command's certificate, you must have just signed in." }
         (invitation(PAGE, kept))
     };
     Err(Problem::saying(StatusCode::FORBIDDEN, TITLE, main))
@@ -178,7 +178,7 @@ fn code_form(token: &str, value: &str) -> Markup {
     forms::post(PAGE, token, &field.short_line(20), "Go on")
 }
 
-/// Says what would be allowed.
+/// Renders the confirmation page, which lists the permissions to be granted.
 fn question(
     member: &Member,
     token: &str,
@@ -188,10 +188,10 @@ fn question(
 ) -> PageContent {
     let may = match role(member) {
         Some(Role::Operator) => {
-            "let agencies and people in and out, submit and end any job, and download models"
+            "enrol and revoke agencies and users, submit and end any job, and download models"
         }
         Some(Role::Researcher) => {
-            "ask for access, submit jobs and questions that spend agencies' budgets, and download models"
+            "ask for access, submit jobs and queries that spend agencies' budgets, and download models"
         }
         _ => "read jobs, studies and their evidence",
     };
@@ -210,11 +210,11 @@ fn question(
         }
         p {
             "It began " ((unix_now() - command.begun_at).max(0)) " seconds ago, and says that it is run by "
-            code { (command.machine) } ". Nobody has checked that."
+            code { (command.machine) } ". This claim is not verified."
         }
-        p.problem { "Allow it only if you have started it yourself. Whoever sends you a code wants to act as you." }
+        p.problem { "Allow it only if you started it yourself. Anyone who sends you a code is trying to impersonate you." }
         (button("allow", "Allow"))
-        (button("deny", "Turn it away"))
+        (button("deny", "Deny"))
     };
     PageContent::new("Allow this command?", main)
 }

@@ -1,7 +1,8 @@
-//! `/sign-in` and `/sign-in/back`: to the provider, and back with a session.
+//! The `/sign-in` and `/sign-in/back` routes, which redirect to the provider and create a session on return.
 //!
-//! A sign-in that has begun is in the browser's cookie alone, as `SECRET:ROLE:NEXT`. State, nonce and verifier are hashes of
-//! all of it: an answer fits no other cookie, and strangers make the aggregator store nothing.
+//! A pending sign-in is stored only in a browser cookie, as `SECRET:ROLE:NEXT`. The state, nonce and PKCE verifier are
+//! hashes of the whole cookie, so a response matches no other cookie, and anonymous visitors cause no writes at the
+//! aggregator.
 
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ use crate::request::page_content::{PageContent, Problem};
 use crate::request::sessions::Entrance;
 use crate::request::visitor::Visitor;
 
-/// What somebody wants who begins.
+/// The query parameters that start a sign-in: the return path and the requested role.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Wanted {
@@ -49,14 +50,15 @@ pub async fn begin(
     Ok(organisation.begun.set(cookie.reveal(), SECONDS_AT_PROVIDER, Redirect::to(&provider)))
 }
 
-/// Signs in whom the provider has sent back.
+/// Handles the provider's callback and signs the user in.
 pub async fn back(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
     headers: HeaderMap,
     Query(returned): Query<Returned>,
 ) -> Result<Response, Problem> {
-    // First: nothing else in this address counts, or is shown, unless it answers what this browser has asked.
+    // Check the state first. No other parameter is used or shown unless the response belongs to this browser's
+    // request.
     let cookie = organisation
         .begun
         .read(&headers)
@@ -88,20 +90,20 @@ pub async fn back(
     Ok(organisation.after_sign_in(&headers, &id_token, settings.certificate_seconds(), answer))
 }
 
-/// The role and the page that a sign-in was begun for.
+/// Extracts the requested role and the return path from the cookie.
 fn wishes(cookie: &Secret) -> (Option<Role>, String) {
     let mut parts = cookie.reveal().split(':').skip(1);
     let role = parts.next().and_then(|role| role.parse().ok());
     (role, own_page(parts.next().unwrap_or_default()).to_owned())
 }
 
-/// A page that goes on by itself, unless it has something to say. After a redirection the browser would count the next
-/// page as opened by the provider's site, and leave the session's cookie behind.
+/// Renders a page that refreshes to `next`, unless it has a warning to show. After an HTTP redirect, the browser would
+/// treat the next request as cross-site and omit the session cookie.
 fn welcome(entered: &Entered, next: &str) -> Response {
     let main = html! {
         p { "You are signed in as " (entered.member.to_string()) "." }
         @if let Some(why) = &entered.held_back {
-            p.problem { "You are no operator now. " (why.to_string()) }
+            p.problem { "You do not have the operator role in this session. " (why.to_string()) }
         }
         p { a href=(next) { "Go on" } }
     };
@@ -112,14 +114,14 @@ fn welcome(entered: &Entered, next: &str) -> Response {
     }
 }
 
-/// What happened, and whom to ask.
+/// Logs a refused sign-in and builds its error page, with the support contact.
 fn refused(
     organisation: &Organisation,
     refusal: &Refusal,
     subject: Option<&str>,
     next: &str,
 ) -> Problem {
-    // That one tells an operator nothing.
+    // A missing cookie is of no use to an operator, so it is not logged.
     if *refusal != Refusal::NotBegun {
         organisation.sign_in.provider.log(refusal, subject);
     }

@@ -1,7 +1,7 @@
 //! Signing out at the provider (`/sign-out`), and by the provider (`/sign-in/logout`).
 //!
-//! After a sign-out the browser keeps a mark, so that the next sign-in asks who is there even if the provider's session
-//! has survived.
+//! After a sign-out the browser keeps a cookie, so that the next sign-in prompts for credentials even if the provider's
+//! session has survived.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ const SIGNED_OUT_SECONDS: i64 = 365 * 24 * 3600;
 /// Browsers drop a cookie of more than 4096 bytes. With a longer ID token the provider gets only the client ID.
 const MAX_ID_TOKEN_BYTES: usize = 3900;
 
-/// What the provider posts.
+/// The form that the provider posts for a back-channel logout.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct LogoutRequest {
@@ -32,12 +32,12 @@ pub struct LogoutRequest {
 }
 
 impl Organisation {
-    /// The answer to the form that signs out a person who came in by the provider.
+    /// Returns the sign-out response for a user who signed in through the provider.
     pub fn after_sign_out(&self) -> Response {
         self.signed_out.set("1", SIGNED_OUT_SECONDS, Redirect::to(SIGN_OUT))
     }
 
-    /// Adds to the answer of a sign-in what its sign-out needs, for `seconds`.
+    /// Adds the ID token cookie that a later sign-out needs, valid for `seconds`, and clears the signed-out cookie.
     pub(super) fn after_sign_in(
         &self,
         headers: &HeaderMap,
@@ -55,7 +55,7 @@ impl Organisation {
     }
 }
 
-/// Leads on to the provider's sign-out. A page does that, because browsers let our forms redirect to no other site.
+/// Forwards to the provider's sign-out. This takes a page because the portal's forms may not redirect to another site.
 pub async fn page(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,

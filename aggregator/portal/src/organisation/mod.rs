@@ -1,5 +1,5 @@
-//! The pages that `[sign_in]` brings: `enter.rs` leads to the organisation's provider and back, `leave.rs` signs out there,
-//! `connect.rs` gives a command its certificate. Without that section they are not there.
+//! The pages that `[sign_in]` enables. `sign_in_flow.rs` redirects to the organisation's provider and back,
+//! `sign_out.rs` signs out there, and `connect.rs` approves certificates for the command line.
 
 mod connect;
 mod enter;
@@ -18,7 +18,7 @@ use tributary_transport::{Fingerprint, Role};
 /// Where a browser goes after signing out.
 const SIGN_OUT: &str = "/sign-out";
 
-/// What these pages are made from, besides the portal.
+/// The state of the sign-in pages.
 pub struct Organisation {
     sign_in: SignIn,
     /// Holds a sign-in that has begun. Lax: it has to come back from the provider's site.
@@ -27,7 +27,7 @@ pub struct Organisation {
     id_token: Cookie,
     /// Marks a browser in which the last person signed out. Lax: it has to count when another site links to the sign-in.
     signed_out: Cookie,
-    /// The authority under which the service shows itself at this moment.
+    /// Returns the current issuer of the service's certificate.
     authority: Box<dyn Fn() -> Fingerprint + Send + Sync>,
 }
 
@@ -45,7 +45,7 @@ impl Organisation {
     }
 }
 
-/// The pages, if there is an organisation.
+/// Returns the sign-in routes, or none if sign-in is not configured.
 pub fn routes(organisation: Option<Arc<Organisation>>) -> Router {
     let Some(organisation) = organisation else { return Router::new() };
     Router::new()
@@ -59,19 +59,20 @@ pub fn routes(organisation: Option<Arc<Organisation>>) -> Router {
         .layer(Extension(organisation))
 }
 
-/// The way in for somebody who wants to see the page at `next`, perhaps in one of several roles. A link: browsers let our
-/// forms lead to no other site.
+/// Renders a link that signs in, optionally in a given role, and returns to `next`. It is not a form because the
+/// portal's forms may not lead to another site.
 pub fn invitation(next: &str, role: Option<Role>) -> Markup {
     html! { p { strong { a href=(address(next, role)) { "Sign in with your organisation" } } } }
 }
 
-/// Where a sign-in begins that ends on the page at `next`.
+/// Returns the URL that starts a sign-in and returns to `next`.
 fn address(next: &str, role: Option<Role>) -> String {
     let role = role.map(|role| format!("&role={role}")).unwrap_or_default();
     format!("{BEGIN}?next={}{role}", own_page(next))
 }
 
-/// An address within this site that needs no escaping anywhere; the first page for any other, and for the way in itself.
+/// Returns `next` if it is a local path that needs no escaping, and `/` for anything else, including the sign-in and
+/// sign-out pages.
 fn own_page(next: &str) -> &str {
     if next == SIGN_OUT { "/" } else { tributary_daemon::sign_in::own_page(next) }
 }

@@ -22,13 +22,13 @@ use crate::request::page_content::{self, PageContent, Problem};
 use crate::request::turns::in_turn;
 use crate::request::visitor::Visitor;
 
-/// Columns of a table that are named beside a dataset.
+/// Maximum number of columns listed for a dataset.
 const NAMED: usize = 16;
 
-/// Most agencies of a table that are in sight from the beginning.
+/// Maximum number of agencies in a table that is expanded by default.
 const OPEN: usize = 8;
 
-/// What is looked for.
+/// The search parameters.
 #[derive(Debug, Default, Deserialize)]
 pub struct Search {
     #[serde(default)]
@@ -44,14 +44,14 @@ pub async fn page(visitor: Visitor, Query(search): Query<Search>) -> Result<Page
     let found = catalogue::find(&visitor.view(), &Wanted::Words(Text::clipped(words))).await?;
     let field = Field {
         name: "words",
-        label: "Look for",
-        hint: "All of the words, in names, titles, keywords, columns and descriptions.",
+        label: "Search for",
+        hint: "Matches all words in names, titles, keywords, columns and descriptions.",
         value: words,
     };
     let main = html! {
         (forms::search("/catalogue", &field.line(), "Search"))
         @if words.chars().count() > MAX_TEXT_CHARS {
-            p.problem { "Only the first " (MAX_TEXT_CHARS) " characters were looked for." }
+            p.problem { "Only the first " (MAX_TEXT_CHARS) " characters were used in the search." }
         }
         @if found.is_empty() {
             p { (text::nothing(words)) "." }
@@ -64,7 +64,7 @@ pub async fn page(visitor: Visitor, Query(search): Query<Search>) -> Result<Page
     Ok(PageContent::new("Catalogue", main))
 }
 
-/// The whole catalogue for others, in DCAT-US.
+/// Exports the whole catalogue in DCAT-US.
 ///
 /// # Errors
 /// From the store.
@@ -75,13 +75,13 @@ pub async fn export(visitor: Visitor) -> Result<Response, Problem> {
     Ok(page_content::file("application/json", catalog))
 }
 
-/// One table with all agencies that have it: a question or a job names it once, and goes to all of them.
+/// Renders one dataset with all agencies that have it, since a query or job addresses them by one name.
 fn dataset(visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup {
     let cards = || all.iter().filter_map(|entry| entry.card.as_ref());
     let records =
         all.iter().map(|entry| entry.report.declared_records).fold(0, u64::saturating_add);
     let titles: BTreeSet<&str> = cards().map(|card| card.title.as_str()).collect();
-    // Where each agency calls it as it likes, none speaks for the others.
+    // Show a common title only if all agencies use it.
     let title = titles.first().filter(|_| titles.len() == 1 && cards().count() == all.len());
     let mut columns = vec![Column::Name("at"), Column::Number("records"), Column::Words("terms")];
     columns.extend(title.is_none().then_some(Column::Words("about")));
@@ -91,13 +91,13 @@ fn dataset(visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup
             html! {
                 div {
                     a href={ "/catalogue/" (entry.name()) } { (entry.name()) }
-                    // Who is connected is nothing for the public.
+                    // Connection status is not public.
                     @if entry.report.away && visitor.member().is_some() { " " (badge(Tone::Waits, "not connected")) }
                 }
             },
             html! { (text::thousands(entry.report.declared_records)) },
             html! { (card.map(|card| card.terms.words()).unwrap_or_default()) },
-            // Left out where there is no such column.
+            // This cell is dropped if the table has no `about` column.
             html! { (card.map_or("The agency has published no card.", |card| card.title.as_str())) },
         ]
     };
@@ -118,7 +118,7 @@ fn dataset(visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup
             (facts(&[("columns", shown), ("that match", found)]))
             @if all.len() > OPEN { details { summary { "All " (all.len()) " agencies" } (agencies) } } @else { (agencies) }
             p.actions {
-                @if let Some(sql) = example { a href=(ask::address(&sql)) { "Ask a question about " (name) } }
+                @if let Some(sql) = example { a href=(ask::address(&sql)) { "Run a query on " (name) } }
                 @if visitor.admits("/studies/new") {
                     a href={ "/studies/new?dataset=" (name) } { "Ask for access to " (name) }
                 }
@@ -127,7 +127,7 @@ fn dataset(visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup
     }
 }
 
-/// Columns, each named once for every card that has it, of so many cards: first those that most have.
+/// Lists columns, the most common first. `names` has one item per card that has the column, out of `cards` cards.
 fn counted<'a>(names: impl Iterator<Item = &'a str>, cards: usize) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     names.for_each(|name| *counts.entry(name).or_default() += 1);

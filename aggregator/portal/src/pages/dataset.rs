@@ -1,5 +1,5 @@
-//! `/catalogue/AGENCY/DATASET`: everything that an agency publishes about a dataset, for people and for programs, and
-//! what its reader can do with it.
+//! The `/catalogue/AGENCY/DATASET` page: a dataset card as HTML and in machine-readable formats, with the visitor's
+//! possible actions.
 
 use axum::extract::Path;
 use axum::response::Response;
@@ -15,14 +15,14 @@ use crate::pages::training;
 use crate::request::page_content::{self, PageContent, Problem};
 use crate::request::visitor::Visitor;
 
-/// Forms for programs: the last part of the address, and what it is called.
+/// The machine-readable formats, as file name and label.
 const FORMATS: [(&str, &str); 3] = [
     ("card.json", "the card with its signature"),
     ("dcat-us.json", "DCAT-US"),
     ("croissant.json", "Croissant"),
 ];
 
-/// The card in full.
+/// Renders the whole dataset card.
 ///
 /// # Errors
 /// For a dataset that is not on offer.
@@ -37,7 +37,7 @@ pub async fn page(
         (access)
         @if entry.card.is_some() {
             section {
-                h2 { "For programs" }
+                h2 { "Machine-readable formats" }
                 ul {
                     @for (format, words) in FORMATS {
                         li { a href={ "/catalogue/" (name) "/" (format) } { (words) } }
@@ -50,16 +50,16 @@ pub async fn page(
     Ok(PageContent::new(title, main))
 }
 
-/// The card for programs.
+/// Returns the card in a machine-readable format.
 ///
 /// # Errors
-/// For a dataset or a format that there is not.
+/// If the dataset or format is unknown.
 pub async fn file(
     visitor: Visitor,
     Path((agency, dataset, format)): Path<(String, String, String)>,
 ) -> Result<Response, Problem> {
     let entry = entry(&visitor.view(), &agency, &dataset).await?;
-    let none = || Problem::unknown("The dataset's page has links to what there is.");
+    let none = || Problem::unknown("The dataset's page has links to the available formats.");
     let card = || entry.card.as_ref().ok_or_else(none);
     let (kind, value) = match format.as_str() {
         "card.json" => ("application/json", entry.to_json()),
@@ -74,14 +74,14 @@ pub async fn file(
 
 async fn entry(view: &View, agency: &str, dataset: &str) -> Result<Entry, Problem> {
     let none =
-        || Problem::unknown("No agency has such a dataset on offer: look into the catalogue.");
+        || Problem::unknown("No agency offers this dataset: check the catalogue.");
     let wanted = Wanted::dataset(&format!("{agency}/{dataset}")).map_err(|_| none())?;
     let found = catalogue::find(view, &wanted).await?;
     found.into_iter().next().ok_or_else(none)
 }
 
-/// How the visitor stands with a dataset, and where asking for access or for figures begins; nothing for those who may
-/// not ask.
+/// Renders the visitor's access to a dataset, with links to request access, train or query. Empty for visitors who may
+/// not request access.
 async fn access(visitor: &Visitor, entry: &Entry) -> Result<Markup, Problem> {
     if !visitor.admits("/studies/new") {
         return Ok(Markup::default());
@@ -98,9 +98,10 @@ async fn access(visitor: &Visitor, entry: &Entry) -> Result<Markup, Problem> {
                 @if let Some((study, one)) = standing {
                     "Your " a href={ "/studies/" (study.hash) } { "study " (study.short()) } ": " (one.words()) "."
                 } @else if text::needs_study(entry) {
-                    "You have no study yet. Its terms ask for one: a data steward approves it once, for many jobs."
+                    "You have no study yet. The dataset's terms require one: a data steward approves it once, for many jobs."
                 } @else {
-                    "You have no study, and its terms ask for none. With one a data steward approves once for many jobs."
+                    "You have no study, and the dataset's terms do not require one. A study lets a data steward \
+                     approve many jobs at once."
                 }
             }
             form action="/studies/new" {
@@ -111,7 +112,7 @@ async fn access(visitor: &Visitor, entry: &Entry) -> Result<Markup, Problem> {
                 (training::button(visitor, &[("dataset", entry.report.dataset.as_str())], "Train a model"))
             }
             @if let Some(sql) = example {
-                p { "An example of a question:" }
+                p { "An example query:" }
                 p { a.text href=(ask::address(&sql)) { (sql) } }
             }
         }

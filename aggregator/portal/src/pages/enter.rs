@@ -1,5 +1,5 @@
-//! `/enter/SECRET` and `/leave`: in and out. Looking at a link does not use it up, since mail programs look at all
-//! links; its button does.
+//! The `/enter/SECRET` and `/leave` routes, which sign in by link and sign out. Only the button consumes a link,
+//! because mail programs prefetch links.
 
 use std::time::SystemTime;
 
@@ -24,10 +24,10 @@ pub async fn ask() -> PageContent {
     PageContent::new("Sign in", main)
 }
 
-/// Uses the link up.
+/// Consumes the link and starts a session.
 ///
 /// # Errors
-/// For one that was used or is over, and for somebody who has been refused since it was made.
+/// If the link is used or expired, or its user has been revoked.
 pub async fn enter(
     visitor: Visitor,
     Path(secret): Path<String>,
@@ -40,7 +40,7 @@ pub async fn enter(
         ));
     };
     if visitor.portal.revocations.ends_session(&member, SystemTime::now()) {
-        return Err(over("Your role was taken away: talk to the people who run the aggregator."));
+        return Err(over("Your role was revoked: contact the aggregator's operators."));
     }
     let name = member.to_string();
     let actor = Actor::new(visitor.portal.identity.clone(), name.clone());
@@ -51,7 +51,7 @@ pub async fn enter(
 /// Signs out, and leads a person who came in by the organisation's provider on to its sign-out.
 ///
 /// # Errors
-/// If the store cannot be written: then the session goes on.
+/// If the store cannot be written: then the session continues.
 pub async fn leave(visitor: Visitor, headers: HeaderMap) -> Result<Response, Problem> {
     let is_vouched = visitor.session.as_ref().is_some_and(|session| session.who.is_vouched);
     let answer = match &visitor.portal.organisation {

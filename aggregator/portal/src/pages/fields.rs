@@ -1,9 +1,9 @@
-//! Fields with what is wrong with their text beside them.
+//! Form fields with inline validation errors.
 
 use maud::{Markup, html};
 use tributary_render::forms::Field;
 
-/// A hint with what is wrong before it, so that whoever has the field read aloud hears both.
+/// Prefixes a hint with the field's error, so that a screen reader announces both.
 pub fn hint(problem: Option<&str>, hint: &str) -> String {
     match problem {
         Some(problem) => format!("Not possible: {problem}.\n{hint}"),
@@ -11,12 +11,12 @@ pub fn hint(problem: Option<&str>, hint: &str) -> String {
     }
 }
 
-/// Marks a field where something is wrong with it.
+/// Highlights a field if it has an error.
 pub fn marked(problem: Option<&str>, field: &Markup) -> Markup {
     html! { div.wrong[problem.is_some()] { (field) } }
 }
 
-/// A field with what is wrong with it, if something is.
+/// Renders a field with its error, if any.
 pub fn checked(
     field: Field<'_>,
     problem: Option<&str>,

@@ -1,4 +1,4 @@
-//! `/`: what needs its reader, what runs and waits, and what is new; for strangers the way in.
+//! The home page: items that need attention, open jobs and recent changes. Anonymous visitors get sign-in instructions.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,10 @@ use crate::request::page_content::{PageContent, Problem};
 use crate::request::turns::in_turn;
 use crate::request::visitor::{Visitor, how_to_sign_in};
 
-/// Most entries of one list.
+/// Maximum number of entries per list.
 const SHOWN: usize = 8;
 
-/// The page.
+/// Renders the home page.
 ///
 /// # Errors
 /// From the store.
@@ -42,14 +42,14 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, Problem> {
             section.attention { h2 { "What needs attention" } (list(&attention, attention.len(), "")) }
         }
         section {
-            h2 { "What runs and waits" }
-            @if running.fit + waiting.fit + undecided.len() == 0 { p { "No job and no study" (whose) "." } }
+            h2 { "Running and waiting" }
+            @if running.fit + waiting.fit + undecided.len() == 0 { p { "No jobs or studies" (whose) "." } }
             @for (found, state) in [(running, "running"), (waiting, "waiting")] {
                 (jobs(found, &address(&overview, state)))
             }
             (list(&undecided, SHOWN, "/studies"))
             (list(&news::unjoined(&overview), SHOWN, "/projects"))
-            @if *others > 0 { p.note { a href="/jobs?state=open" { "Jobs of others that run or wait: " (others) } } }
+            @if *others > 0 { p.note { a href="/jobs?state=open" { "Other users' running or waiting jobs: " (others) } } }
         }
         @if !over.is_empty() { section { h2 { "Latest results" (whose) } (list(&over, SHOWN, "")) } }
         @if !new.is_empty() { section { h2 { "New in the last " (DAYS) " days" } (list(&new, SHOWN, "")) } }
@@ -58,7 +58,7 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, Problem> {
     Ok(PageContent::new("Overview", main))
 }
 
-/// Where all jobs of a state are of which the page has some.
+/// Returns the URL of the full list of jobs in this state.
 fn address(overview: &Overview, state: &str) -> String {
     let by = overview.of.as_ref().map(|member| format!("&by={member}"));
     format!("/jobs?state={state}{}", by.unwrap_or_default())
@@ -116,7 +116,7 @@ fn jobs(found: &Found, all: &str) -> Markup {
     }
 }
 
-/// The first so many entries; `all` is where the others are, and may be empty.
+/// Renders the first `limit` items. `all` is the URL of the full list, and may be empty.
 fn list(items: &[Item], most: usize, all: &str) -> Markup {
     html! {
         @if !items.is_empty() {
@@ -135,7 +135,7 @@ fn more(count: usize, address: &str) -> Markup {
     }
 }
 
-/// The parts of the site that are for this visitor.
+/// Renders links to the site sections that the visitor may open.
 fn parts(visitor: &Visitor) -> Markup {
     let parts: Vec<_> = visitor.sections().collect();
     html! {

@@ -1,4 +1,4 @@
-//! The pages, one file each. Who looks at one is known from the gate, which lets nobody through for whom it is not.
+//! The page handlers, one file per page. The gate has identified and authorised the visitor before a handler runs.
 
 pub mod catalogue;
 pub mod dataset;

@@ -1,4 +1,4 @@
-//! The entries of the first page: what needs somebody, what waits, and what is new.
+//! The list items of the home page: required actions, pending decisions and recent changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,25 +14,25 @@ use tributary_value::calendar::{DAY, utc_day};
 use crate::content::overview::Overview;
 use crate::pages::jobs::progress;
 
-/// Days for which something is new, and within which something ends soon.
+/// The window in days for recent changes and upcoming expiries.
 pub const DAYS: i64 = 14;
 
-/// Most agencies that an entry names.
+/// Maximum number of agencies named in an item.
 const NAMED: usize = 8;
 
-/// How something stands at an agency that is waited for.
+/// The approval states in which an agency's decision is pending.
 pub(super) const UNDECIDED: [Standing; 4] =
     [Standing::Waits, Standing::Unanswered, Standing::Away, Standing::NotJoined];
 
 /// One entry.
 #[derive(Debug, Clone)]
 pub struct Item {
-    /// What it is, in a word.
+    /// The badge's tone and label.
     kind: (Tone, &'static str),
     title: String,
-    /// Where there is more about it; may be empty.
+    /// The link target; may be empty.
     address: String,
-    /// What is to be known of it.
+    /// The explanatory note.
     note: Text,
 }
 
@@ -47,7 +47,7 @@ impl Render for Item {
 }
 
 impl Item {
-    /// A job, with its question in short if that is known. Of one that is done it leads to what came out.
+    /// Creates the item for a job, titled by its query if that is given. A finished job links to its result.
     pub fn job(job: &JobStatus, question: Option<&str>) -> Self {
         let (word, section) = match job.state {
             JobState::Done if question.is_some() => ("answer", "answers"),
@@ -56,7 +56,7 @@ impl Item {
             JobState::Failed => ("failed", "jobs"),
             JobState::Waiting if job.held => ("held back", "jobs"),
             JobState::Waiting => ("waits", "jobs"),
-            JobState::Training if job.stalled => ("stands still", "jobs"),
+            JobState::Training if job.stalled => ("stalled", "jobs"),
             JobState::Training if !job.deferrals.is_empty() => ("waits", "jobs"),
             JobState::Training => ("runs", "jobs"),
         };
@@ -64,7 +64,7 @@ impl Item {
             JobState::Done => String::new(),
             JobState::Training => keeps(job).unwrap_or_default(),
             JobState::Waiting if job.reason.is_empty() && !job.before.is_empty() => {
-                format!("{} before it in the queue", job.before.len())
+                format!("{} ahead of it in the queue", job.before.len())
             }
             _ => job.reason.clone(),
         };
@@ -86,13 +86,13 @@ impl Item {
         Self { kind, title, address, note: note.into() }
     }
 
-    /// `note` is Markdown of our own.
+    /// Creates an item without a link. `note` must be trusted Markdown.
     fn plain(kind: (Tone, &'static str), title: String, note: &str) -> Self {
         Self { kind, title, address: String::new(), note: Text::marked(note) }
     }
 }
 
-/// What keeps a job that has begun, beyond the usual.
+/// Describes any unusual cause of delay in a running job.
 fn keeps(job: &JobStatus) -> Option<String> {
     if job.stalled {
         return Some(job.step.clone());
@@ -111,27 +111,27 @@ fn names<'a>(all: impl Iterator<Item = &'a str>) -> Option<String> {
     some_of(all, NAMED)
 }
 
-/// Agencies at which a study stands in one of these ways.
+/// Names the agencies at which a study has one of these states.
 fn at(status: &StudyStatus, ways: &[Standing]) -> Option<String> {
     let meant = status.agencies.iter().filter(|one| ways.contains(&one.standing));
     names(meant.map(|one| one.agency.as_str()))
 }
 
-/// What the reader can do something about: an operator about agencies and the queue, whoever has a study about its end.
-/// `now` is in Unix seconds, and `owns` says whether a submitter is the reader.
+/// Returns the items that need the visitor's action: agencies and stalled jobs for an operator, and expiries for a
+/// study's owner. `now` is in Unix seconds, and `owns` tests whether a submitter is the visitor.
 pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> Vec<Item> {
     let mut all = Vec::new();
     if let Some(agencies) = &overview.agencies {
         for (has_certificate, word, cure) in [
             (
                 false,
-                "shut out",
-                "No valid certificate is known: `aggregator enrol token` makes a token for a new one.",
+                "locked out",
+                "No valid certificate is known: `aggregator enrol token` creates a token for a new one.",
             ),
             (
                 true,
                 "not connected",
-                "Jobs go on without them if they can. `agency-node status` there says why.",
+                "Jobs continue without them if they can. `agency-node status` there says why.",
             ),
         ] {
             let away = agencies.iter().filter(|(_, is_connected)| !is_connected);
@@ -141,7 +141,7 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
         }
         let still = overview.running.jobs.iter().filter(|job| job.stalled);
         all.extend(
-            still.map(|job| Item { kind: (Tone::Bad, "stands still"), ..Item::job(job, None) }),
+            still.map(|job| Item { kind: (Tone::Bad, "stalled"), ..Item::job(job, None) }),
         );
     }
     let soon = now + DAYS * DAY;
@@ -190,7 +190,7 @@ pub fn unjoined(overview: &Overview) -> Vec<Item> {
     overview.projects.iter().filter_map(waits).collect()
 }
 
-/// What agencies have decided, published and withdrawn in the last [`DAYS`] days, the newest first.
+/// Returns the agencies' decisions, publications and withdrawals of the last [`DAYS`] days, newest first.
 pub fn new(overview: &Overview, now: i64) -> Vec<Item> {
     let first = utc_day(now - DAYS * DAY);
     let mut all: Vec<(String, Item)> = Vec::new();
@@ -218,14 +218,14 @@ pub fn new(overview: &Overview, now: i64) -> Vec<Item> {
     for gone in overview.withdrawals.iter().filter(|gone| utc_day(gone.at) >= first) {
         let (day, name) = (utc_day(gone.at), format!("{}/{}", gone.agency, gone.dataset));
         let note =
-            format!("On {day}. `aggregator lineage` lists the models and answers that have it.");
+            format!("On {day}. `aggregator lineage` lists the models and answers that used it.");
         all.push((day, Item::plain((Tone::Bad, "withdrawn"), name, &note)));
     }
     all.sort_by(|a, b| b.0.cmp(&a.0));
     all.into_iter().map(|(_, item)| item).collect()
 }
 
-/// Of days with an agency each, those from `first` on: the last day, and the agencies.
+/// Returns the latest date and the agencies among the `(date, agency)` pairs from `first` on.
 fn lately<'a>(
     all: impl Iterator<Item = (String, &'a str)>,
     first: &str,

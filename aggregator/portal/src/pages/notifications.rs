@@ -112,7 +112,7 @@ fn settings(
     let address = Field {
         name: "address",
         label: "New address",
-        hint: "A code is mailed there, with which you confirm it.",
+        hint: "A confirmation code will be sent to this address.",
         value: typed.address.as_deref().unwrap_or_default(),
     };
     let switch =

@@ -18,10 +18,10 @@ use crate::request::page_content::{PageContent, Problem};
 use crate::request::turns::in_turn;
 use crate::request::visitor::Visitor;
 
-/// Jobs on a project's page.
+/// Maximum number of jobs on a project's page.
 const SHOWN: usize = 100;
 
-/// The list.
+/// Renders the list of projects.
 ///
 /// # Errors
 /// From the store.
@@ -34,18 +34,18 @@ pub async fn list(visitor: Visitor) -> Result<PageContent, Problem> {
     let main = html! {
         @if all.is_empty() {
             p {
-                "There is no project for you. An operator makes one, and adds its members, with "
+                "You have no projects. An operator creates one, and adds its members, with "
                 code { "aggregator project" } "."
             }
         } @else {
             (Table::of_words("Projects", ["project", "about", "stands"]).rows(all.iter().map(row)))
         }
-        p.note { "What is done in a project is seen by its members, by operators and by auditors." }
+        p.note { "A project's work is visible to its members, operators and auditors." }
     };
     Ok(PageContent::new("Projects", main))
 }
 
-/// One project.
+/// Renders one project.
 ///
 /// # Errors
 /// For a project that the visitor does not see, or from the store.
@@ -78,7 +78,7 @@ pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageCont
             }
         }
         section {
-            h2 { "Its jobs and questions" }
+            h2 { "Its jobs and queries" }
             @if found.jobs.is_empty() { p { "There is none yet." } } @else {
                 (Table::of_words("Jobs of the project, the newest first", ["job", "about", "stands", "submitted by"])
                     .rows(found.jobs.iter().map(job)))
@@ -88,7 +88,7 @@ pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageCont
         @if !project.is_over && visitor.admits("/ask") {
             form action="/ask" {
                 input type="hidden" name="project" value=(project.name());
-                button type="submit" { "Ask a question in this project" }
+                button type="submit" { "Run a query in this project" }
             }
             (super::training::button(&visitor, &[("project", project.name())], "Train a model in this project"))
         }
@@ -96,7 +96,7 @@ pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageCont
     Ok(PageContent::new(project.project.title.clone(), main))
 }
 
-/// The field of a form that names a project; nothing for whoever sees none that is open.
+/// Renders a form's project selector. Empty if the visitor sees no open project.
 pub(super) async fn field(
     view: &View,
     typed: &str,
@@ -107,7 +107,7 @@ pub(super) async fn field(
     if open.is_empty() && problem.is_none() {
         return Ok(Markup::default());
     }
-    let mut choices = vec![("", "The one of yours that fits, if there is one".to_owned())];
+    let mut choices = vec![("", "Your matching project, if there is one".to_owned())];
     choices.extend(
         open.iter().map(|one| (one.name(), format!("{}: {}", one.name(), one.project.title))),
     );
@@ -115,11 +115,11 @@ pub(super) async fn field(
     let choices: Vec<(&str, &str, bool)> =
         choices.iter().map(|(name, words)| (*name, words.as_str(), *name == typed)).collect();
     let said =
-        hint(problem, "Among researchers only its members see what is asked, and the answers.");
+        hint(problem, "Among researchers, only the project's members see its queries and answers.");
     Ok(marked(problem, &one_of("project", "Project", &said, &choices)))
 }
 
-/// The file of a study with the project that this field means.
+/// Adds the selected project to a study file.
 pub(super) async fn study_in(
     view: &View,
     typed: &str,

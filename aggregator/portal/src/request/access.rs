@@ -1,36 +1,35 @@
-//! Who may see which page: one table, which the gate in front of all pages keeps to. A page that it does not name
-//! cannot be reached.
+//! The access rules for all pages, in one table that the gate enforces. A page without a rule is unreachable.
 
 use tributary_transport::access::{Caller, allowed};
 
-/// Kinds of people that a page is for.
+/// The visitors who may open a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Audience {
-    /// Everybody: what leads in and out, and says nothing of the federation.
+    /// All visitors. For sign-in and other pages that reveal nothing about the federation.
     Everybody,
-    /// Whoever may make this call of the service: a page shows no more than its caller can ask for.
+    /// Users who may make this gRPC call, so that a page shows no more than the API would.
     Of(&'static str),
-    /// Whoever may search the catalogue, and everybody where it is public.
+    /// Users who may search the catalogue, or all visitors if it is public.
     Catalogue,
 }
 
-/// A page.
+/// The access rule of one route.
 #[derive(Debug, Clone, Copy)]
 pub struct Rule {
-    /// Its address, with names for what varies.
+    /// The route pattern.
     pub path: &'static str,
-    /// Who may see it.
+    /// The visitors who may open the page.
     pub audience: Audience,
-    /// Its words where people look around; absent where other pages lead to it.
+    /// The page's navigation entry, if it has one.
     pub section: Option<Section>,
 }
 
-/// A part of the site that one can go to from everywhere.
+/// An entry in the site's navigation.
 #[derive(Debug, Clone, Copy)]
 pub struct Section {
     /// Its name.
     pub title: &'static str,
-    /// What can be done there.
+    /// A description of the section.
     pub about: &'static str,
 }
 
@@ -49,7 +48,7 @@ const PROJECTS: &str = "/tributary.v1.Control/ListProjects";
 const NOTIFICATIONS: &str = "/tributary.v1.Control/Notifications";
 const REVOKE: &str = "/tributary.v1.Control/Revoke";
 
-/// Every page.
+/// The rules for all pages except those of the organisation's sign-in.
 pub const PAGES: &[Rule] = &[
     led_to("/style.css", Audience::Everybody),
     led_to("/", Audience::Everybody),
@@ -68,9 +67,9 @@ pub const PAGES: &[Rule] = &[
         "/ask",
         Audience::Of(SUBMIT),
         "Ask",
-        "Ask all agencies that have a dataset a question in SQL, and see first what it costs.",
+        "Run an SQL query at all agencies that have a dataset, and see first what it costs.",
     ),
-    // An answer is made from the evidence of its question, which all people with a role can have.
+    // An answer is computed from its query's evidence, which every role may fetch.
     led_to("/answers/{job}", Audience::Of(EVIDENCE)),
     led_to("/answers/{job}/again", Audience::Of(SUBMIT)),
     led_to("/answers/{job}/{file}", Audience::Of(EVIDENCE)),
@@ -102,11 +101,11 @@ pub const PAGES: &[Rule] = &[
         "/jobs",
         Audience::Of(LIST),
         "Jobs",
-        "See what runs and what waits, what it costs, and which models there are.",
+        "See running and waiting jobs, their costs and their models.",
     ),
     led_to("/jobs/{job}", Audience::Of(STATUS)),
     led_to("/jobs/{job}/cancel", Audience::Of(CANCEL)),
-    // What a card says, whoever may see jobs can ask for. The files are another matter.
+    // Any user who may see jobs can obtain a model card's content. The files need their own permissions.
     led_to("/models/{job}", Audience::Of(STATUS)),
     led_to("/models/{job}/release.tar", Audience::Of(RELEASE)),
     led_to("/models/{job}/{*file}", Audience::Of(MODEL)),
@@ -125,7 +124,7 @@ pub const PAGES: &[Rule] = &[
     ),
 ];
 
-/// The pages that are there with the organisation's sign-in alone. Who may give a command a certificate, that page decides.
+/// The rules for the pages of the organisation's sign-in. `/connect` does its own authorisation.
 const OF_ORGANISATION: &[Rule] = &[
     led_to("/sign-in", Audience::Everybody),
     led_to("/sign-in/back", Audience::Everybody),
@@ -150,12 +149,12 @@ const fn section(
 }
 
 impl Rule {
-    /// That of a page by its address in the table.
+    /// Returns the rule for a route pattern.
     pub fn of(path: &str) -> Option<&'static Self> {
         PAGES.iter().chain(OF_ORGANISATION).find(|rule| rule.path == path)
     }
 
-    /// Whether it is for this kind of people.
+    /// Whether this kind of caller may open the page.
     pub fn admits(&self, caller: Caller, public_catalogue: bool) -> bool {
         let may = |call| allowed(call).is_some_and(|callers| callers.contains(&caller));
         match self.audience {

@@ -1,4 +1,4 @@
-//! What every request needs: its session and visitor, the access table, and the types of responses and errors.
+//! The types shared by all requests: its session and visitor, the access table, and the types of responses and errors.
 
 pub mod access;
 pub(crate) mod page_content;

@@ -1,4 +1,4 @@
-//! What a page says: a title and a main part. The gate puts the frame around it, which is the same for all pages.
+//! The responses of page handlers: content, downloads and errors. The gate wraps content in the site layout.
 
 use axum::body::Body;
 use axum::http::StatusCode;
@@ -11,19 +11,19 @@ use tributary_control_plane::error::OperationError;
 use tributary_daemon::web;
 use tributary_store::{FailureCause, StoreError};
 
-/// What stands in the frame.
+/// A page's title and main content.
 pub type PageContent = web::PageContent<Markup>;
 
-/// A page that cannot be shown: why not, and what to do.
+/// An error page with the cause and the remedy.
 #[derive(Debug)]
 pub struct Problem(PageContent);
 
-/// A text for programs, of this media type.
+/// Returns a text response with this media type.
 pub fn file(kind: &'static str, text: String) -> Response {
     ([(CONTENT_TYPE, kind)], text).into_response()
 }
 
-/// A file of this media type that is kept under this name.
+/// Returns a download with this media type and file name.
 pub fn download(kind: &'static str, name: &str, content: Body) -> Response {
     let headers = [
         (CONTENT_TYPE, kind.to_owned()),
@@ -32,14 +32,14 @@ pub fn download(kind: &'static str, name: &str, content: Body) -> Response {
     (headers, content).into_response()
 }
 
-/// The same for one that comes piece by piece. `bytes` is how long it is: whoever gets less has to notice.
+/// Returns a streamed download. `bytes` is sent as its length, so that clients detect truncation.
 pub fn download_pieces(
     name: &str,
     bytes: u64,
     pieces: impl Stream<Item = anyhow::Result<Bytes>> + Send + 'static,
 ) -> Response {
     let pieces = pieces.map(|piece| {
-        piece.inspect_err(|error| tracing::error!("a file on its way to a person: {error:#}"))
+        piece.inspect_err(|error| tracing::error!("a download failed: {error:#}"))
     });
     let mut response = download("application/octet-stream", name, Body::from_stream(pieces));
     response.headers_mut().insert(CONTENT_LENGTH, bytes.into());
@@ -47,26 +47,26 @@ pub fn download_pieces(
 }
 
 impl Problem {
-    /// A title, and a sentence or two.
+    /// Creates an error page with a title and a short message.
     pub fn new(status: StatusCode, title: &str, text: &str) -> Self {
         Self::saying(status, title, html! { p.problem { (text) } })
     }
 
-    /// With a main part of its own.
+    /// Creates an error page with custom content.
     pub fn saying(status: StatusCode, title: &str, main: Markup) -> Self {
         Self(PageContent { status, ..PageContent::new(title, main) })
     }
 
-    /// There is nothing of that name.
+    /// Creates a 404 page.
     pub fn unknown(text: &str) -> Self {
         Self::new(StatusCode::NOT_FOUND, "There is no such page", text)
     }
 
-    /// Something broke here; the log says what.
+    /// Logs an internal error and creates a page without its details.
     pub fn broken(error: &dyn std::fmt::Display) -> Self {
         tracing::error!("a page of the portal: {error}");
         let text = "The aggregator cannot show this page now. Its log says why; try again later.";
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, "Not now", text)
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "Temporarily unavailable", text)
     }
 }
 
@@ -96,7 +96,7 @@ impl From<StoreError> for Problem {
     fn from(error: StoreError) -> Self {
         let mut problem = Self::broken(&error);
         if error.failure_cause() == FailureCause::Away {
-            let why = "Its database or object store does not answer. Jobs stand still until then, and go on by themselves.";
+            let why = "Its database or object store is not responding. Jobs are stalled, and resume automatically once it responds.";
             problem.0.main = html! { (problem.0.main) p { (why) } };
         }
         problem
@@ -114,7 +114,7 @@ mod tests {
             Problem::from(StoreError::Server { database, cause, error }).0.main.into_string()
         };
         let away = page(FailureCause::Away);
-        assert!(away.contains("stand still") && !away.contains("db.example"), "{away}");
-        assert!(!page(FailureCause::Operation).contains("stand still"));
+        assert!(away.contains("are stalled") && !away.contains("db.example"), "{away}");
+        assert!(!page(FailureCause::Operation).contains("are stalled"));
     }
 }

@@ -1,7 +1,7 @@
-//! Who is signed in at the portal. Sessions are in the store, by the hashes of their cookies, so they outlast a restart and
-//! hold at every process.
+//! Portal sessions. They are stored under the hashes of their cookies, so they survive a restart and work at every
+//! process.
 //!
-//! Must not know: how somebody proved who they are, and who is refused.
+//! This module must stay independent of how users authenticate and of which users are revoked.
 
 use std::time::{Duration, SystemTime};
 
@@ -21,10 +21,10 @@ use super::page_content::Problem;
 /// How long a session lasts at most, seconds.
 const LIFETIME: i64 = 8 * 3600;
 
-/// What the store's hash of a cookie is for.
+/// The domain separator of a cookie's stored hash.
 const STORED: &str = "session";
 
-/// Who is signed in, and since when.
+/// The user of a session.
 #[derive(Debug, Clone)]
 pub struct Guest {
     /// The person.
@@ -36,7 +36,7 @@ pub struct Guest {
 }
 
 impl Guest {
-    /// A file on its way to them. It breaks off once they are refused, as all their connections do.
+    /// Wraps a download so that it fails once the user is revoked, like their other connections.
     pub fn while_let_in<T>(
         self,
         refused: RevocationList,
@@ -45,35 +45,35 @@ impl Guest {
         pieces.map(move |piece| {
             ensure!(
                 !refused.ends_session(&self.member, self.since),
-                "its reader was refused meanwhile"
+                "the user was revoked during the download"
             );
             piece
         })
     }
 }
 
-/// How somebody has come in.
+/// The method by which a user signed in.
 #[derive(Debug, Clone, Copy)]
 pub enum Entrance {
     /// By a link.
     Link,
-    /// By the provider, whose word holds for so many seconds.
+    /// By the provider, whose authentication is valid for this many seconds.
     Provider(i64),
 }
 
-/// The sessions.
+/// The session store and its cookie.
 pub struct Sessions {
     store: Store,
     cookie: Cookie,
 }
 
 impl Sessions {
-    /// `is_secure`: browsers reach the pages by TLS alone, if only up to a proxy.
+    /// Creates the session store. `is_secure` states that browsers use TLS, even if it ends at a proxy.
     pub fn new(store: Store, is_secure: bool) -> Self {
         Self { store, cookie: Cookie::new("tributary-portal", "Strict", is_secure) }
     }
 
-    /// Whose request this is, by its headers.
+    /// Returns the session that a request's cookie identifies.
     pub async fn find(&self, headers: &HeaderMap) -> Result<Option<Session<Guest>>, StoreError> {
         let Some(secret) = self.cookie.read(headers).map(Secret::of) else { return Ok(None) };
         let stored = self.store.session(&secret.hash(STORED), unix_now()).await?;
@@ -84,7 +84,7 @@ impl Sessions {
         }))
     }
 
-    /// Signs somebody in with this answer, in the place of whoever sends these headers.
+    /// Starts a session and sets its cookie on `response`, replacing the request's current session.
     pub async fn enter(
         &self,
         headers: &HeaderMap,
@@ -96,7 +96,7 @@ impl Sessions {
         let (member, since) = (member.to_string(), unix_now());
         let seconds = match by {
             Entrance::Provider(seconds) => seconds,
-            // Their link comes from a certificate, and must not outlast what the provider said for that.
+            // A provider user's link was created with a certificate, and the session must not outlast it.
             Entrance::Link if self.store.has_account(&member).await? => {
                 self.store.certified_until(&member).await?.map_or(0, |until| until - since)
             }

@@ -1,4 +1,4 @@
-//! Why something that was typed cannot be done: said beside its field, or on a page of its own.
+//! Errors in handling a form, which are shown beside a field or on a separate page.
 
 use axum::http::StatusCode;
 use maud::html;
@@ -6,28 +6,28 @@ use tributary_control_plane::error::OperationError;
 
 use super::page_content::Problem;
 
-/// Something is wrong with what was typed.
+/// A validation error in one form field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wrong {
     /// Name of the field.
     pub field: &'static str,
-    /// What is wrong, and what to do. May have several lines.
+    /// The problem and its remedy. May have several lines.
     pub problem: String,
-    /// Line and character of it that this is about, each from 1.
+    /// The line and column of the error in the input, counted from 1.
     pub at: Option<(u64, u64)>,
 }
 
-/// Something cannot be done.
+/// A failure to handle a form.
 #[derive(Debug)]
 pub enum Trouble {
-    /// For what was typed.
+    /// A field is invalid.
     Wrong(Wrong),
-    /// For another reason, with its page.
+    /// Any other failure, with its error page.
     Other(Problem),
 }
 
 impl Wrong {
-    /// In this field.
+    /// Creates an error for `field`.
     pub fn new(field: &'static str, problem: impl Into<String>) -> Self {
         Self { field, problem: problem.into(), at: None }
     }
@@ -51,7 +51,7 @@ impl From<OperationError> for Trouble {
     }
 }
 
-/// Where there is no field to say it beside.
+/// Converts to an error page, for handlers that have no form to show it in.
 impl From<Trouble> for Problem {
     fn from(trouble: Trouble) -> Self {
         match trouble {

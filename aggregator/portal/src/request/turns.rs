@@ -1,19 +1,17 @@
-//! Pages that take processor time have it on threads of their own, and only so many at once: rounds run in the same
-//! process.
+//! Runs CPU-intensive page work on blocking threads with limited concurrency, because rounds run in the same process.
 
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::page_content::Problem;
 
-/// Pages that are worked on at the same time; the others wait.
+/// Limits the number of pages computed at once.
 static TURNS: Semaphore = Semaphore::const_new(2);
 
-/// Does something that takes time when it is its turn. It goes on to its end though nobody may wait for it any more,
-/// and keeps its turn until then.
+/// Runs `work` once a permit is free. It runs to completion and holds the permit even if the request is cancelled.
 ///
 /// # Errors
-/// If it broke.
+/// If the work panics.
 pub async fn in_turn<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> Result<T, Problem> {

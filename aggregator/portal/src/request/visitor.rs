@@ -1,4 +1,4 @@
-//! Whoever looks at a page: who they are, what they see, and where they may go. The gate gives one to every page.
+//! The visitor of a page, with their identity, view and permissions. The gate passes one to every handler.
 
 use std::sync::Arc;
 
@@ -17,12 +17,12 @@ use super::page_content::Problem;
 use super::sessions::Guest;
 use crate::Portal;
 
-/// Somebody at the portal.
+/// A signed-in or anonymous visitor.
 #[derive(Clone)]
 pub struct Visitor {
-    /// Where they are.
+    /// The portal's shared state.
     pub portal: Arc<Portal>,
-    /// Who they are; nobody known without one.
+    /// The session, or `None` for an anonymous visitor.
     pub session: Option<Session<Guest>>,
 }
 
@@ -35,76 +35,75 @@ impl<S: Sync> FromRequestParts<S> for Visitor {
 }
 
 impl Visitor {
-    /// The person.
+    /// Returns the signed-in member, if any.
     pub fn member(&self) -> Option<&Member> {
         self.session.as_ref().map(|session| &session.who.member)
     }
 
-    /// The person, and what their forms carry. Pages for people with a role have both.
+    /// Returns the signed-in member and the CSRF token for their forms.
     ///
     /// # Errors
-    /// If nobody is signed in.
+    /// If the visitor is anonymous.
     pub fn person(&self) -> Result<(&Member, &str), Problem> {
         let session = self.session.as_ref().ok_or_else(sign_in)?;
         Ok((&session.who.member, &session.form_token))
     }
 
-    /// Whether something that was submitted by somebody is the visitor's own. Who signs in on the aggregator's machine
-    /// is whoever submits there by command.
+    /// Whether the visitor is this submitter. The local operator's session owns the work submitted by local commands.
     pub fn owns(&self, submitter: &str) -> bool {
         let name = self.member().map(Member::to_string).unwrap_or_default();
         name == submitter || (submitter == LOCAL && name.strip_prefix("operator/") == Some(LOCAL))
     }
 
-    /// What they see of the state.
+    /// Returns the visitor's view of the state.
     pub fn view(&self) -> View {
         View::of(&self.portal.store, self.member())
     }
 
-    /// Whether a page is for them, by its path in [`PAGES`].
+    /// Whether the visitor may open the page with this path in [`PAGES`].
     pub fn admits(&self, path: &str) -> bool {
         let identity = self.member().cloned().map_or(PeerIdentity::Anonymous, PeerIdentity::Member);
         let is_public = self.portal.public_catalogue;
         Rule::of(path).is_some_and(|rule| rule.admits(Caller::of(&identity), is_public))
     }
 
-    /// The parts of the site that are for them, with their paths.
+    /// Returns the navigation entries that the visitor may open, with their paths.
     pub fn sections(&self) -> impl Iterator<Item = (&'static str, Section)> {
         let own = PAGES.iter().filter(|rule| self.admits(rule.path));
         own.filter_map(|rule| Some((rule.path, rule.section?)))
     }
 
-    /// They, as the aggregator's own record names them.
+    /// Returns the visitor as an actor for the audit log.
     ///
     /// # Errors
-    /// If nobody is signed in.
+    /// If the visitor is anonymous.
     pub fn actor(&self) -> Result<Actor, Problem> {
         Ok(Actor::new(self.portal.identity.clone(), self.person()?.0.to_string()))
     }
 
-    /// Writes into that record what they have done.
+    /// Appends an audit event in the visitor's name.
     ///
     /// # Errors
-    /// If nobody is signed in, or from the store.
+    /// If the visitor is anonymous, or from the store.
     pub async fn note(&self, act: Act) -> Result<(), Problem> {
         Ok(self.actor()?.note(&self.portal.store, act).await?)
     }
 }
 
-/// The page for somebody who has to sign in first.
+/// Returns the error page that asks a visitor to sign in.
 pub fn sign_in() -> Problem {
     Problem::saying(StatusCode::UNAUTHORIZED, "Sign in", how_to_sign_in())
 }
 
-/// How people get in.
+/// Renders the sign-in instructions.
 pub fn how_to_sign_in() -> Markup {
     html! {
         p { "These pages are for people with a role at this aggregator. A link signs you in, once:" }
         ul {
-            li { "with an identity of your own: " code { "aggregator portal --identity DIR" } }
-            li { "without one: an operator makes the link with " code { "aggregator role link" } }
+            li { "with your own identity: " code { "aggregator portal --identity DIR" } }
+            li { "without one: an operator creates the link with " code { "aggregator role link" } }
         }
-        // A browser that comes from another site leaves its cookie behind; a link within this one brings it along.
+        // Browsers omit the session cookie when they come from another site, but send it for this same-site link.
         p { "Are you signed in already? " a href="" { "Open this page again" } "." }
     }
 }

@@ -9,7 +9,7 @@ async fn an_answer_is_drawn_and_each_figure_can_be_taken_as_a_picture() {
     let place = format!("/answers/{}", scene::answered_to(&site.store, &site.key, sql).await);
     let eve = site.enter("auditor/eve").await;
     let page = site.get(&place, &eve).await;
-    let link = format!("href=\"{place}/column-2.svg\">Picture of &lt;n&gt;</a>");
+    let link = format!("href=\"{place}/column-2.svg\">Chart of &lt;n&gt;</a>");
     for part in ["<h3>&lt;n&gt; by port</h3>", "fit wide", "fit narrow", "<details open>", &link] {
         assert!(page.contains(part), "{part}: {page}");
     }

@@ -1,4 +1,4 @@
-//! The pages over a connection: who sees what, how people get in and out, and that text stays text.
+//! HTTP tests of the portal: access rules, sign-in and sign-out, and HTML escaping.
 
 mod drawings;
 mod groups;
@@ -35,19 +35,19 @@ struct Site {
     store: Store,
     refused: Revocations,
     actor: Actor,
-    /// The aggregator's own.
+    /// The aggregator's signing key.
     key: Arc<Identity>,
-    /// A question of `researcher/bob` that has its answer.
+    /// The job of an answered query by `researcher/bob`.
     asked: String,
     /// A study of `researcher/ada`.
     study: String,
-    /// Places for signed releases on their way.
+    /// The permits for downloads of signed releases.
     releases: Arc<Semaphore>,
     _folder: tempfile::TempDir,
 }
 
 impl Site {
-    /// With the flights of six agencies, and jobs of `researcher/ada`: `over`, `runs` and `waits`.
+    /// Starts a portal with the flights of six agencies, and jobs of `researcher/ada`: `over`, `runs` and `waits`.
     async fn start(settings: &str) -> Self {
         let key = Arc::new(Identity::generate().unwrap());
         let (folder, store) = enrolled(&key).await;
@@ -97,7 +97,7 @@ impl Site {
         self.send("GET", path, cookie, "").await
     }
 
-    /// What forms of a session carry.
+    /// Returns a session's CSRF token.
     async fn token(&self, cookie: &str) -> String {
         let page = self.get("/", cookie).await;
         let after = page.split("name=\"token\" value=\"").nth(1).unwrap();
@@ -110,14 +110,14 @@ impl Site {
         self.send("POST", path, cookie, &form).await
     }
 
-    /// The address of a link for somebody.
+    /// Creates a sign-in link for `member`.
     async fn link(&self, member: &str) -> String {
         let member: Member = member.parse().unwrap();
         let link = links::make(&self.store, Some(""), &member, links::AT_ONCE, &self.actor).await;
         link.unwrap().link.to_string()
     }
 
-    /// Signs somebody in; returns the cookie.
+    /// Signs `member` in and returns the session cookie.
     async fn enter(&self, member: &str) -> String {
         let answer = self.send("POST", &self.link(member).await, "", "").await;
         assert_eq!((status(&answer), header(&answer, "location")), (303, "/"), "{answer}");
@@ -143,7 +143,7 @@ async fn each_page_is_for_those_whom_the_table_names() {
         for role in Role::ALL {
             visitors.push((Caller::Person(role), site.enter(&format!("{role}/ada")).await));
         }
-        // What signs out is asked for by a form alone.
+        // The sign-out route accepts only form submissions.
         for rule in PAGES.iter().filter(|rule| rule.path != LEAVE) {
             let address = rule
                 .path
@@ -204,7 +204,7 @@ async fn a_session_ends_with_its_role_and_nobody_revoked_gets_in() {
     assert_eq!(status(&site.get("/jobs", &ada).await), 401);
     assert_eq!(status(&site.get("/jobs", &bob).await), 200);
     let answer = site.send("POST", &late, "", "").await;
-    assert!(status(&answer) == 403 && answer.contains("was taken away"), "{answer}");
+    assert!(status(&answer) == 403 && answer.contains("was revoked"), "{answer}");
 }
 
 #[tokio::test]
@@ -248,7 +248,7 @@ async fn jobs_and_models_say_how_they_stand() {
     let list = site.get("/jobs", &ada).await;
     let places = ["waits", "runs", "over"].map(|id| list.find(&format!("/jobs/{id}\"")).unwrap());
     assert!(places.is_sorted(), "the newest first: {list}");
-    // By day, dataset and what was asked; the form finds the same by each.
+    // The list shows the day, dataset and query, and the search finds the job by each.
     let question = format!("/jobs/{}\"", site.asked);
     for part in ["1970-01-01 00:00", ">flights</span>", "Of all rows: ", &question] {
         assert!(list.contains(part), "{part}: {list}");
@@ -266,19 +266,19 @@ async fn jobs_and_models_say_how_they_stand() {
 
     let runs = site.get("/jobs/runs", &ada).await;
     assert_eq!(header(&runs, "refresh"), "10");
-    for part in ["by the record", "Privacy spent by round", "isle", "?reload=no"] {
+    for part in ["by the job log", "Privacy spent by round", "isle", "?reload=no"] {
         assert!(runs.contains(part), "{part}: {runs}");
     }
     assert_eq!(header(&site.get("/jobs/runs?reload=no", &ada).await, "refresh"), "");
     assert_eq!(header(&site.get("/jobs/over", &ada).await, "refresh"), "");
     assert_eq!(status(&site.get("/jobs/none", &ada).await), 404);
-    // What its statistics do not show matters whether or not the job evaluates its model.
-    assert!(!runs.contains("How good its model is"), "{runs}");
+    // The warning about the statistics appears whether or not the job evaluates its model.
+    assert!(!runs.contains("Model quality"), "{runs}");
     without_spread(&site.store, "runs").await;
     let runs = site.get("/jobs/runs", &ada).await;
     let remark = "the values of x1, x2, x3, x4 lie so close together";
-    assert!(runs.contains("How good its model is") && runs.contains(remark), "{runs}");
-    assert!(!runs.contains("hold out"), "{runs}");
+    assert!(runs.contains("Model quality") && runs.contains(remark), "{runs}");
+    assert!(!runs.contains("held-out records"), "{runs}");
 
     let over = site.get("/models/over", &ada).await;
     let file = "/models/over/model.safetensors";

@@ -1,17 +1,17 @@
-//! The first page for each role, the catalogue's entries, and the study that is offered.
+//! Tests of the home page for each role, the catalogue's entries, and study suggestions.
 
 use tributary_control_plane::unix_now;
 use tributary_store::{Commit, StoredAnswer, StoredWithdrawal};
 
 use super::*;
 
-/// What stands under a heading; empty where there is none.
+/// Returns the content under a heading, or an empty string if there is no such heading.
 fn part<'a>(page: &'a str, heading: &str) -> &'a str {
     let after = page.split(&format!("<h2>{heading}")).nth(1).unwrap_or_default();
     after.split("</section>").next().unwrap()
 }
 
-/// An agency has said this to the study of `researcher/ada`, so many days ago, for so many days from now.
+/// Stores an agency's answer to the study of `researcher/ada`, given `ago` days ago and valid for `days` more.
 async fn says(site: &Site, agency: &str, answer: &str, ago: i64, days: i64) {
     let mut hash = [0; 32];
     hex::decode_to_slice(&site.study, &mut hash).unwrap();
@@ -47,9 +47,9 @@ async fn the_first_page_has_what_runs_waits_and_is_new_for_whoever_looks() {
     let ada = first("researcher/ada").await;
     for (heading, words) in [
         ("What needs attention", "Approvals end within 14 days at nih:"),
-        ("What runs and waits", "href=\"/jobs/runs\""),
-        ("What runs and waits", "href=\"/jobs/waits\""),
-        ("What runs and waits", "Waits for doe, ed, hud; approved by 2 of 6"),
+        ("Running and waiting", "href=\"/jobs/runs\""),
+        ("Running and waiting", "href=\"/jobs/waits\""),
+        ("Running and waiting", "Waits for doe, ed, hud; approved by 2 of 6"),
         ("Latest results of yours", "href=\"/models/over\""),
         ("Latest results of yours", "&lt;script&gt;alert(1)"),
         ("New in the last", "By nih, on "),
@@ -58,14 +58,14 @@ async fn the_first_page_has_what_runs_waits_and_is_new_for_whoever_looks() {
     ] {
         assert!(part(&ada, heading).contains(words), "{heading}: {words}: {ada}");
     }
-    for never in [answer.as_str(), "<script", "agencies connected", "shut out", "By cdc"] {
+    for never in [answer.as_str(), "<script", "agencies connected", "locked out", "By cdc"] {
         assert!(!ada.contains(never), "{never}: {ada}");
     }
 
     let bob = first("researcher/bob").await;
     assert!(part(&bob, "Latest results").contains(&answer), "{bob}");
     assert!(
-        bob.contains("No job and no study of yours") && bob.contains("run or wait: 2"),
+        bob.contains("No jobs or studies of yours") && bob.contains("running or waiting jobs: 2"),
         "{bob}"
     );
     assert!(!bob.contains("Delays by hour") && !bob.contains("needs attention"), "{bob}");
@@ -106,7 +106,7 @@ async fn a_table_that_many_agencies_have_is_one_entry_of_the_catalogue() {
     let auditor =
         site.get("/catalogue?words=departures+2013", &site.enter("auditor/eve").await).await;
     assert!(auditor.contains("5 agencies, 1,500 records: Departures of 2013"), "{auditor}");
-    assert!(!auditor.contains("Ask "), "{auditor}");
+    assert!(!auditor.contains("Ask ") && !auditor.contains("Run a query on"), "{auditor}");
 }
 
 #[tokio::test]
@@ -116,9 +116,9 @@ async fn whoever_asks_without_a_study_is_told_of_the_one_that_they_have_or_need(
     let fields = "sql=SELECT+COUNT(*)+FROM+flights&study=";
     let offer = async |cookie: &str, study: &str| {
         let page = site.get(&format!("/ask?{fields}{study}"), cookie).await;
-        part(&page, "This question names no study").to_owned()
+        part(&page, "This query names no study").to_owned()
     };
-    assert!(offer(&bob, "").await.contains("ask for a study, and you have none"));
+    assert!(offer(&bob, "").await.contains("require a study, and you have none"));
     assert!(offer(&ada, "").await.contains("No agency has approved your study"));
     for agency in ["nih", "va", "doe", "hud"] {
         says(&site, agency, "approved", 0, 99).await;

@@ -1,4 +1,4 @@
-//! The walls of a project: every page and every call, by a member, a stranger, an operator and an auditor.
+//! Tests project isolation on every page and call, for a member, a non-member, an operator and an auditor.
 
 use std::path::Path;
 
@@ -17,10 +17,10 @@ use crate::fixtures::projects::{ADA, EVE, create, join};
 const JOB: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
 const STUDY: &str = "title = \"Hidden study\"\npurpose = \"b\"\ndataset = \"flights\"\nepsilon = 2\nuntil = \"2999-01-01\"";
 
-/// Who sees all of it.
+/// The users who can see the project.
 const INSIDERS: [&str; 3] = [ADA, "operator/joe", "auditor/joe"];
 
-/// The site with the project `cardio` of [`ADA`]: the question, `hidden-model`, `hidden-runs` and a study are its own, and
+/// The site with the project `cardio` of [`ADA`]: the query, `hidden-model`, `hidden-runs` and a study are its own, and
 /// `open` waits for one of them. Returns the study's hash.
 async fn walled() -> (Site, String) {
     let site = Site::start("public_catalogue = true").await;
@@ -42,7 +42,7 @@ async fn walled() -> (Site, String) {
     (site, study.hash.to_string())
 }
 
-/// Whether a text tells of anything of the project.
+/// Whether a text reveals anything about the project.
 fn tells(text: &str, site: &Site, study: &str) -> bool {
     let words = ["cardio", "hidden-", "Hidden study", &site.asked, &study[..12]];
     words.iter().any(|word| text.contains(word))
@@ -92,7 +92,7 @@ async fn no_page_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
             assert_eq!(status(&page), expected, "{member}, {there}: {page}");
         }
     }
-    // Lists, a job that waits for a hidden one, and a question that was asked before.
+    // Lists, a job that waits for a hidden job, and a repeated query.
     let ask = pages::questions::ask::address(scene::SQL) + "&project=none";
     for address in ["/jobs", "/jobs?words=toy", "/jobs/open", "/studies", "/projects", &ask] {
         let page = site.get(address, &eve).await;
@@ -137,7 +137,8 @@ async fn what_a_member_asks_by_a_form_is_the_projects() {
     assert!(status(&several) == 400 && several.contains("name one of cardio, second"), "{several}");
 }
 
-/// What a call gives somebody, in words, about this job and this study; `None` for one that is about nothing of a project.
+/// Makes a call as `who` for this job and study, and returns the result as text. Returns `None` for calls unrelated to
+/// projects.
 async fn call(
     service: &ControlService,
     (name, who): (&str, &str),
@@ -211,7 +212,7 @@ async fn call(
         // The next two are in `projects::tests`, and the last ones for operators alone.
         "ListAgencies" | "OpenPortal" | "SearchCatalogue" | "RequestAccess" => return None,
         "IssueToken" | "Revoke" | "WaiveModel" | "ChangeProject" => return None,
-        // Its walls are in `notifications::tests`.
+        // `notifications::tests` covers project isolation for this call.
         "Notifications" => return None,
         other => panic!("what does {other} tell of a project?"),
     })
@@ -244,11 +245,12 @@ async fn no_call_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
     }
 }
 
-/// The types see to it that whatever finds jobs, studies or datasets gets a view. This sees to it that nobody goes to the
-/// store itself, or makes a view that is not the visitor's.
+/// The types ensure that lookups of jobs, studies and datasets take a view. This test ensures that no page or call
+/// reads the store directly, or creates a view other than the visitor's.
 #[test]
 fn pages_and_calls_read_nothing_around_the_view() {
-    // Parts of a job that a view has given, who is connected, and what is about signing in.
+    // Store calls that bypass project isolation: parts of a job that a view returned, connected agencies, and sign-in
+    // data.
     const BESIDE_THE_WALLS: &[&str] = &[
         "account_of",
         "certified_until",

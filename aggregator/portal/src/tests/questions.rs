@@ -1,4 +1,4 @@
-//! From a question in a form to its answer, and who sees which.
+//! Tests of queries from the form to the answer, and of access to answers.
 
 use tributary_sql::show;
 use tributary_store::Commit;
@@ -23,7 +23,7 @@ async fn a_question_says_what_it_costs_and_is_asked_once() {
     let plan = site.get(&address(COUNT), &ada).await;
     for part in [
         "Cost to each agency: ",
-        "How exact the answer will be",
+        "How accurate the answer will be",
         "Ask 6 agencies</button>",
         "name=\"sql\" value=\"SELECT COUNT(*) AS n FROM flights WHERE dep_delay &gt; 15\"",
     ] {
@@ -40,7 +40,7 @@ async fn a_question_says_what_it_costs_and_is_asked_once() {
     let waits = site.get(&answer, &ada).await;
     assert!(waits.contains("No answer yet"), "{waits}");
     assert_eq!(header(&waits, "refresh"), "1");
-    assert!(site.get(&address(COUNT), &ada).await.contains("on its way already"));
+    assert!(site.get(&address(COUNT), &ada).await.contains("submitted already"));
 }
 
 #[tokio::test]
@@ -84,7 +84,7 @@ async fn what_is_wrong_stands_beside_what_was_typed() {
     for (more, says) in [
         ("&noise=0", "from 0.1 to 1e6"),
         ("&within=much", "a number of rows above 0"),
-        ("&within=20&noise=5", "fill in one of them"),
+        ("&within=20&noise=5", "fill in only one of them"),
         ("&study=0000", "no study 0000"),
     ] {
         let page = site.get(&(address(COUNT) + more), &ada).await;
@@ -122,7 +122,7 @@ async fn people_with_a_role_see_the_answers_to_the_questions_of_others() {
     let record = site.store.own_record().await.unwrap();
     assert!(record.last().unwrap().contains("evidence-given"), "{record:?}");
 
-    // Asked once more, the answer is there; a new one costs as much as the first.
+    // A repeated query reuses the stored answer. A fresh answer costs as much as the first.
     let ada = site.enter("researcher/ada").await;
     let known = site.get(&address(SQL), &ada).await;
     assert!(known.contains("at no further cost") && known.contains(&place), "{known}");

@@ -1,4 +1,4 @@
-//! Models that leave by the browser, and jobs that are ended there.
+//! Tests of model downloads and job cancellation in the portal.
 
 use std::io::Read as _;
 
@@ -7,7 +7,7 @@ use tributary_model_files::provenance::{FILES, sha256};
 
 use super::*;
 
-/// Head and body of an answer, which has as many bytes as it says.
+/// Splits a response into head and body, and checks its content length.
 fn parts(answer: &[u8]) -> (String, &[u8]) {
     let end = answer.windows(4).position(|four| four == b"\r\n\r\n").unwrap();
     let (head, body) = (String::from_utf8(answer[..end].to_vec()).unwrap(), &answer[end + 4..]);

@@ -1,4 +1,4 @@
-//! Agencies with flights, a question that they have answered, and a study.
+//! Test fixtures: agencies with `flights`, an answered query and a study.
 
 use serde_json::json;
 use tributary_control_plane::query::{Inquiry, Noise};
@@ -19,7 +19,7 @@ use tributary_wire::control::Wanted;
 use super::*;
 use crate::fixtures::catalogue::published;
 
-/// What was asked.
+/// The answered query.
 pub(super) const SQL: &str = "SELECT COUNT(*) AS n, AVG(dep_delay) AS late FROM flights";
 
 /// Agencies beside `nih`.
@@ -62,12 +62,12 @@ pub(super) async fn join(store: &Store) {
     store.change_connected("", &all, None).await.unwrap();
 }
 
-/// Adds a question that is answered, with evidence that holds; returns its job.
+/// Stores an answered query with valid evidence, and returns its job.
 pub(super) async fn answered(store: &Store, aggregator: &Identity) -> String {
     answered_to(store, aggregator, SQL).await
 }
 
-/// The same for this question.
+/// Stores an answered query for `sql`.
 pub(super) async fn answered_to(store: &Store, aggregator: &Identity, sql: &str) -> String {
     let question = Question::parse(sql).unwrap();
     let entries = tributary_control_plane::catalogue::find(
@@ -98,7 +98,7 @@ pub(super) async fn answered_to(store: &Store, aggregator: &Identity, sql: &str)
     id
 }
 
-/// Everything that a job's one round leaves, as its agencies sign it.
+/// Builds the commit of a job's single round, signed by its agencies.
 fn certified(job: &Planned, members: &[Identity], aggregator: &Identity) -> Commit {
     let (state, operation) = (job.initial_state(), job.plan().operation(0).unwrap());
     let everybody = NodeSet::full(members.len() as u16);

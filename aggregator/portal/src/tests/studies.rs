@@ -17,7 +17,7 @@ async fn a_study_goes_from_the_form_to_the_agencies() {
     assert!(dataset.contains("You have no study yet") && dataset.contains("/ask?sql=SELECT"));
     let form = site.get("/studies/new?dataset=flights", &bob).await;
     for part in
-        ["name=\"dataset\" value=\"flights\"", "treats groups of people alike takes fairness"]
+        ["name=\"dataset\" value=\"flights\"", "Comparing groups of people needs fairness"]
     {
         assert!(form.contains(part), "{part}: {form}");
     }
@@ -61,7 +61,7 @@ async fn what_is_wrong_with_a_study_is_said_beside_its_fields_and_nothing_is_los
         "value=\"&quot;&gt;&lt;script&gt;\"",
         "value=\"much\"",
         "Not possible: above 0 and at most 100.",
-        "Not possible: is over already.",
+        "Not possible: is in the past.",
         "<a href=\"#epsilon\">epsilon</a>",
         "value=\"query\" checked",
     ] {
@@ -70,11 +70,11 @@ async fn what_is_wrong_with_a_study_is_said_beside_its_fields_and_nothing_is_los
     assert!(!page.contains("<script"), "{page}");
     let unknown = FORM.replace("dataset=flights", "dataset=flight");
     let page = site.post("/studies/new", &ada, &unknown).await;
-    assert!(page.contains("Not possible: no agency has flight; is flights meant?"), "{page}");
+    assert!(page.contains("Not possible: no agency has flight; did you mean flights?"), "{page}");
     assert_eq!(site.store.study_changes().await.unwrap(), before);
 }
 
-/// Else its owner waits for data stewards who have decided already.
+/// Otherwise the study's owner would wait for data stewards who have already decided.
 #[tokio::test]
 async fn the_study_that_covers_a_question_is_chosen_already_until_it_is_closed() {
     let site = Site::start("").await;

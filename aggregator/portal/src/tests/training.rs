@@ -117,11 +117,11 @@ async fn a_mistake_stands_beside_its_field_and_the_choices_are_kept() {
     let site = Site::start("").await;
     let ada = site.enter("researcher/ada").await;
     for (address, problem) in [
-        (format!("{CHOICES}&epsilon=0,5"), "Not possible: write a positive number"),
-        (format!("{CHOICES}&epsilon=NaN"), "Not possible: write a positive number"),
-        (format!("{CHOICES}&epsilon=&purpose=a%0Ab"), "Not possible: write one line"),
+        (format!("{CHOICES}&epsilon=0,5"), "Not possible: enter a positive number"),
+        (format!("{CHOICES}&epsilon=NaN"), "Not possible: enter a positive number"),
+        (format!("{CHOICES}&epsilon=&purpose=a%0Ab"), "Not possible: enter one line"),
         (format!("{CHOICES}&epsilon=&family=%22"), "Not possible: choose one of"),
-        (format!("{CHOICES}&epsilon=&kind=classes"), "which classes need"),
+        (format!("{CHOICES}&epsilon=&kind=classes"), "classification needs a list of values"),
         (format!("{CHOICES}&epsilon=&study=0123456789"), "href=\"#study\""),
         (format!("{CHOICES}&epsilon=&project=other"), "href=\"#project\""),
         (
@@ -174,7 +174,7 @@ async fn a_refusal_that_arises_after_the_review_keeps_the_job_file() {
     }
     let before = site.job_count().await;
     let refused = site.press_submit(&ada, &review).await;
-    assert!(status(&refused) == 400 && refused.contains("in the queue already"), "{refused}");
+    assert!(status(&refused) == 400 && refused.contains("already in the queue"), "{refused}");
     assert!(refused.contains("dataset = &quot;flights&quot;"), "{refused}");
     assert_eq!(site.job_count().await, before);
     let review = site.get(&choices, &ada).await;

@@ -1,4 +1,4 @@
-//! A process joins those on its database, if it fits them: in its settings and in its keys.
+//! Joins a process to the cluster after checking that its settings and keys match those of the other processes.
 
 use std::sync::Arc;
 
@@ -39,10 +39,11 @@ pub(crate) async fn check_settings(
     Ok(())
 }
 
-/// Takes a lease. Returns also what describes this process at any later moment: its keys may change while it runs.
+/// Acquires a lease. Also returns a closure that describes this process, because its keys may change while it runs.
 ///
 /// # Errors
-/// If it and another process are not both of a cluster, their settings differ, or it lacks the others' key for releases.
+/// If it and another process are not both of a cluster, their settings differ, or it lacks the others' key for
+/// releases.
 pub(super) async fn join(
     dir: &DataDir,
     config: &Config,
@@ -78,7 +79,8 @@ pub(super) async fn join(
     Ok((Cluster::new(own.name, others), describe))
 }
 
-/// The other processes, once none is left that cannot work beside this one: it may just have been killed.
+/// Returns the other processes, after waiting for the lease of any incompatible one to expire: it may just have been
+/// killed.
 async fn others(store: &Store, name: &str, is_alone: bool) -> anyhow::Result<Vec<Process>> {
     let until = Instant::now() + LEASE + RENEWAL;
     loop {
@@ -99,7 +101,8 @@ async fn others(store: &Store, name: &str, is_alone: bool) -> anyhow::Result<Vec
     }
 }
 
-/// A process would make a key of its own with its first release. So the first makes it now, and others must have that.
+/// Ensures that all processes share one release key. The first process creates it now; otherwise each would create its
+/// own at its first release.
 fn share_release_key(dir: &DataDir, others: &[Process]) -> anyhow::Result<()> {
     let (own, path) = (signed_release::key::fingerprint(dir)?, dir.release_key());
     let mut theirs = others.iter().filter(|other| !other.release_key.is_empty());
@@ -116,7 +119,7 @@ fn share_release_key(dir: &DataDir, others: &[Process]) -> anyhow::Result<()> {
     ReleaseKey::load_or_create(&path).map(drop).context("the key for releases")
 }
 
-/// Machine and folder: no two processes have both in common, and after a restart they are the same.
+/// Returns the host name and data directory, which identify a process uniquely and across restarts.
 fn place(dir: &DataDir) -> String {
     let folder = dir.path().canonicalize().unwrap_or_else(|_| dir.path().to_owned());
     format!("{}:{}", host_name(), folder.display())

@@ -1,5 +1,4 @@
-//! What the service does as one of the processes on a server: it keeps its lease, takes sessions from the others, and
-//! listens for agencies only while it may have jobs.
+//! A cluster member: renews its lease, accepts relayed sessions, and listens for agencies only while it may own jobs.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,11 +17,11 @@ use super::{Cluster, RENEWAL, joining};
 /// A process that has joined.
 pub(crate) struct Member {
     pub(crate) cluster: Arc<Cluster>,
-    /// With `[cluster]`.
+    /// The session relay, if `[cluster]` is configured.
     pub(crate) relay: Option<Relay>,
     listener: Option<TcpListener>,
     own: Process,
-    /// Connections of its own, so that no job's step is in the way of the lease.
+    /// Dedicated connections, so that jobs cannot delay a lease renewal.
     store: Store,
     lease: JoinHandle<anyhow::Result<()>>,
 }
@@ -80,10 +79,10 @@ impl Member {
         }
     }
 
-    /// Lets the others take its jobs at once.
+    /// Releases the lease, so that other processes can take over the jobs immediately.
     pub(crate) async fn leave(self) {
         self.lease.abort();
-        // Else they wait for the lease to end.
+        // If this fails, the other processes wait for the lease to expire.
         let _ = tokio::time::timeout(RENEWAL, self.store.leave(&self.own)).await;
     }
 }

@@ -1,6 +1,6 @@
-//! This process among the others on one database: its lease, and who else is there.
+//! Cluster membership: this process's lease and the other processes on the same database.
 //!
-//! A file has one process, and none of this. Which job is whose is a matter of `placement.rs` and the hub.
+//! SQLite has a single process and does not use this module. `placement.rs` and the hub assign jobs to processes.
 
 mod joining;
 mod member;
@@ -18,34 +18,34 @@ use tributary_store::{Process, Store, StoreError};
 pub(crate) use joining::check_settings;
 pub(crate) use member::Member;
 
-/// For how long a process keeps its jobs without a word. Nodes leave one that is frozen after 12 s.
+/// Time for which a process keeps its jobs without renewing its lease. Nodes leave a frozen process after 12 s.
 const LEASE: Duration = Duration::from_secs(10);
 
-/// How often it says one.
+/// Interval between lease renewals.
 const RENEWAL: Duration = Duration::from_secs(1);
 
-/// What all tasks of this process know of it.
+/// The cluster state that all tasks of this process share.
 #[derive(Debug)]
 pub struct Cluster {
-    /// This process.
+    /// The name of this process.
     pub(crate) name: String,
-    /// By agency, the other process that is to have its session.
+    /// Maps each agency whose session belongs to another process to that process.
     pub(crate) elsewhere: watch::Sender<HashMap<String, String>>,
     known: watch::Sender<Known>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Known {
-    /// Since when its lease has held without a break; `None` while it does not.
+    /// Start of the current uninterrupted lease, or `None` while the lease is expired.
     held_since: Option<Instant>,
-    /// Whether it has ever ended.
+    /// Whether the lease has ever expired.
     has_lapsed: bool,
-    /// Who else was there at the last look.
+    /// The other live processes at the last renewal.
     others: Vec<String>,
 }
 
 impl Cluster {
-    /// Of a process that has just got its lease.
+    /// Creates the state of a process that has just acquired its lease.
     pub(crate) fn new(name: String, others: Vec<String>) -> Arc<Self> {
         let known = Known { held_since: Some(Instant::now()), has_lapsed: false, others };
         Arc::new(Self {
@@ -55,8 +55,8 @@ impl Cluster {
         })
     }
 
-    /// Renews the lease for as long as it is polled. `store` has connections of its own, so that no job's step is in the way;
-    /// `describe` says how things stand here now.
+    /// Renews the lease for as long as the future is polled. `store` has dedicated connections, so that jobs cannot
+    /// delay a renewal. `describe` returns this process's current description.
     ///
     /// # Errors
     /// If another process has taken this one's name.
@@ -88,44 +88,46 @@ impl Cluster {
                     });
                 }
                 Ok(None) => bail!(
-                    "another process has started as {}, and this one ends: give each its own `address` under [cluster]",
+                    "another process has started as {}, so this one stops: give each its own `address` under [cluster]",
                     self.name
                 ),
-                Err(error) => tracing::debug!(%error, "the lease is not renewed"),
+                Err(error) => tracing::debug!(%error, "cannot renew the lease"),
             }
         }
     }
 
-    /// The other process that is to have an agency's session, if any.
+    /// Returns the other process to which an agency's session is assigned, if any.
     pub(crate) fn home_of(&self, agency: &str) -> Option<String> {
         self.elsewhere.borrow().get(agency).cloned()
     }
 
-    /// Whether jobs may be taken whose owner's lease has ended. Not right after this one's has: if the database was away,
-    /// the others are about to renew theirs.
+    /// Returns whether this process may take over jobs whose owner's lease has expired. It may not just after its own
+    /// lease expired: after a database outage, the others are about to renew theirs.
     pub(crate) fn may_take_over(&self) -> bool {
         let known = self.known.borrow();
         known.held_since.is_some_and(|since| !known.has_lapsed || since.elapsed() >= LEASE / 2)
     }
 
-    /// Returns when its lease has ended while there were others: they may have its jobs, and agencies must go to them.
+    /// Waits until the lease expires while other processes exist. They may take over the jobs, so agencies must
+    /// reconnect to them.
     pub(crate) async fn cut_off(&self) {
         self.until(|known| known.held_since.is_none() && !known.others.is_empty()).await;
     }
 
-    /// Returns when its lease holds.
+    /// Waits until this process holds its lease.
     pub(crate) async fn back(&self) {
         self.until(|known| known.held_since.is_some()).await;
     }
 
-    /// Returns when another process is not there.
+    /// Waits until `process` has left the cluster.
     pub(crate) async fn gone(&self, process: &str) {
-        // One that has just joined is seen by the hub first.
+        // The hub may see a new process before the next renewal does.
         sleep(2 * RENEWAL).await;
         self.until(|known| !known.others.iter().any(|other| other == process)).await;
     }
 
-    /// Runs what one process does for all, whenever this one is the first by name. For a moment two may.
+    /// Runs cluster-wide work while this process is the leader, which is the first process by name. Two may briefly
+    /// overlap.
     pub(crate) async fn while_first<F: Future>(&self, work: impl Fn() -> F) -> F::Output {
         let is_first = |known: &Known| {
             let before = known.others.iter().any(|other| *other < self.name);
@@ -143,7 +145,7 @@ impl Cluster {
     fn lapse(&self) {
         if self.known.borrow().held_since.is_some() {
             tracing::error!(
-                "this process has not reached the database for {} s, or stood still: others may take its jobs",
+                "this process has not reached the database for {} s, or was suspended: others may take over its jobs",
                 LEASE.as_secs()
             );
             self.known.send_modify(|known| (known.held_since, known.has_lapsed) = (None, true));
@@ -156,7 +158,7 @@ impl Cluster {
     }
 }
 
-/// The names of the others; `None` if the name is another's now.
+/// Renews the lease and returns the other processes' names, or `None` if another process has taken this name.
 async fn renew(store: &Store, own: &Process) -> Result<Option<Vec<String>>, StoreError> {
     if !store.renew(own, LEASE).await? {
         return Ok(None);

@@ -1,8 +1,8 @@
-//! Which process is to have which job, and which agency.
+//! Assigns jobs and agency sessions to processes.
 //!
-//! Jobs that are linked by common agencies form a group, and a group belongs to one process, with the sessions of all its
-//! agencies: so turns, and all that is known of a node, stay in one place. Every process works this out by itself from
-//! the same rows. Must not know: the store, sessions and clocks.
+//! Jobs linked by common agencies form a group. One process owns a group and its agencies' sessions, which keeps
+//! scheduling and node state in one place. Every process computes the same placement from the same rows. This module is
+//! independent of the store, sessions and clocks.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -13,20 +13,21 @@ pub(crate) struct OpenJob<'a> {
     pub(crate) agencies: &'a [String],
     pub(crate) is_question: bool,
     pub(crate) has_begun: bool,
-    /// The process that has it, if its lease holds.
+    /// The owning process, if its lease is valid.
     pub(crate) owner: Option<&'a str>,
 }
 
-/// Where everything belongs.
+/// The assignment of jobs and agencies to processes.
 #[derive(Debug, Default)]
 pub(crate) struct Placement<'a> {
-    /// Places of jobs, with the process that is to have them.
+    /// Each group's assigned process and job indices.
     pub(crate) groups: Vec<(&'a str, Vec<usize>)>,
-    /// The process that is to have an agency's session; any, if it is not in here.
+    /// The process assigned to each agency's session. Unlisted agencies may use any process.
     pub(crate) homes: HashMap<&'a str, &'a str>,
 }
 
-/// `jobs` are the oldest first; `sessions` says which process has an agency's now.
+/// Computes the placement. `jobs` is ordered oldest first, and `sessions` maps each connected agency to its current
+/// process.
 pub(crate) fn place<'a>(
     processes: &[&'a str],
     jobs: &[OpenJob<'a>],
@@ -41,10 +42,10 @@ pub(crate) fn place<'a>(
         let members = || group.iter().map(|place| &jobs[*place]);
         let agencies = || members().flat_map(|job| job.agencies);
         let begun = members().filter(|job| job.has_begun);
-        // What runs stays where it is.
+        // Running jobs stay with their owner.
         let keeper = begun.clone().chain(members()).find_map(|job| job.owner).or_else(|| {
             let training = members().filter(|job| !job.is_question).count();
-            // A question is over sooner than its agencies have moved.
+            // Ignore the load for queries, which finish faster than sessions can move.
             let cost = |process: &&'a str| {
                 let there = agencies().filter(|name| sessions.get(name.as_str()) == Some(process));
                 let busy = load.get(process).filter(|_| training > 0);
@@ -56,7 +57,7 @@ pub(crate) fn place<'a>(
         });
         let Some(keeper) = keeper else { continue };
         placement.homes.extend(agencies().map(|agency| (agency.as_str(), keeper)));
-        // Until a job is handed over, its attempt has its agencies.
+        // Sessions stay with a running job's owner until the job is handed over.
         for job in begun {
             let Some(owner) = job.owner.filter(|owner| *owner != keeper) else { continue };
             placement.homes.extend(job.agencies.iter().map(|agency| (agency.as_str(), owner)));
@@ -66,7 +67,7 @@ pub(crate) fn place<'a>(
     placement
 }
 
-/// Places of jobs that are linked by common agencies, by union and find; the group of the oldest job first.
+/// Groups the indices of jobs linked by common agencies, using union-find. The oldest job's group comes first.
 fn groups(jobs: &[OpenJob]) -> Vec<Vec<usize>> {
     fn oldest(parents: &mut [usize], mut job: usize) -> usize {
         while parents[job] != job {
@@ -95,8 +96,8 @@ fn groups(jobs: &[OpenJob]) -> Vec<Vec<usize>> {
 mod tests {
     use super::*;
 
-    /// Of jobs as `agencies state owner`, where agencies are letters and the state is `waits`, `asks` or `runs`: the keeper
-    /// of each, and the homes of the agencies `a` to `f`. All have sessions at `B` but the last.
+    /// Places jobs given as `agencies state owner`, where agencies are letters and the state is `waits`, `asks` or
+    /// `runs`. Returns the process of each job and of agencies `a` to `f`. All agencies but the last start at `B`.
     fn placed(jobs: &[&'static str]) -> (String, String) {
         let words: Vec<Vec<&str>> = jobs.iter().map(|job| job.split(' ').collect()).collect();
         let rosters = words.iter().map(|job| job[0].chars().map(String::from).collect::<Vec<_>>());
@@ -122,7 +123,7 @@ mod tests {
             (&[][..], "", "BBBBB-"),
             (&["ab waits", "cd waits", "ef waits"], "BAB", "BBAABB"),
             (&["ab runs A", "de waits", "cd waits", "bc waits"], "AAAA", "AAAAA-"),
-            // A question goes where its agencies are, however busy that process is.
+            // A query goes to the process that has its agencies, however busy that process is.
             (&["ab runs B", "cd asks"], "BB", "BBBBB-"),
             (&["ab runs B", "cd waits"], "BA", "BBAAB-"),
             // Its owner is gone.
@@ -130,7 +131,7 @@ mod tests {
             // A new job links two groups: the agencies of the younger one follow once it is handed over.
             (&["ab runs A", "cd runs B", "bce waits"], "AAA", "AABBA-"),
             (&["ab runs A", "cd runs", "bce waits A"], "AAA", "AAAAA-"),
-            // Taken in a race, and not begun: it takes no agency away from one that runs.
+            // A job that was claimed in a race but has not started takes no agency from a running job.
             (&["bc waits B", "ab runs A"], "AA", "AAABB-"),
         ] {
             assert_eq!(placed(jobs), (keepers.to_owned(), homes.to_owned()), "{jobs:?}");

@@ -1,12 +1,12 @@
-//! Whose question comes next: people take turns, so that many questions of one keep nobody else's waiting.
+//! Round-robin ordering of queries by submitter, so that one user's many queries do not delay other users.
 //!
-//! Knows no agencies. Nothing is kept over a restart.
+//! The order is independent of agencies and is not persisted across restarts.
 
 use std::collections::HashMap;
 
 use tributary_store::Queued;
 
-/// Who has asked, and in which order their newest questions began.
+/// The order in which each submitter's latest query started.
 #[derive(Debug, Default)]
 pub(super) struct Askers {
     newest: HashMap<String, u64>,
@@ -14,14 +14,14 @@ pub(super) struct Askers {
 }
 
 impl Askers {
-    /// A question of this person begins.
+    /// Records that a query of `submitter` has started.
     pub(super) fn begins(&mut self, submitter: &str) {
         self.begun += 1;
         self.newest.insert(submitter.to_owned(), self.begun);
     }
 
-    /// Puts questions of whoever was answered longest ago first. One that an operator has put first stays there, and
-    /// other jobs keep their places.
+    /// Sorts queries so that the least recently served submitter comes first. Queries prioritised by an operator stay
+    /// first, and other jobs keep their positions.
     pub(super) fn sort(&self, queue: &mut [Queued], asks: impl Fn(&Queued) -> bool) {
         let mut questions: Vec<Queued> = queue.iter().filter(|job| asks(job)).cloned().collect();
         questions.sort_by_key(|job| match job.first {
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
     use tributary_store::JobState;
 
-    /// The order in which the questions of a queue begin that have a name, each after its person.
+    /// Returns the identifiers of the queued queries in the order in which they start.
     fn order(mut queue: Vec<Queued>) -> Vec<String> {
         let (mut askers, mut begun) = (Askers::default(), Vec::new());
         while !queue.is_empty() {
@@ -73,7 +73,7 @@ mod tests {
         let mut queue = [of("eve", 3), of("mallory", 2), of("ada", 1), of("bob", 1)].concat();
         let expected = ["eve1", "mallory1", "ada1", "bob1", "eve2", "mallory2", "eve3"];
         assert_eq!(order(queue.clone()), expected);
-        // What an operator has put first, and a job that trains.
+        // Add a job that an operator has prioritised, and a training job.
         queue.insert(0, Queued { first: true, ..queued("urgent", "eve") });
         queue.insert(2, queued("job", "eve"));
         assert_eq!(order(queue.clone())[..3], ["urgent", "mallory1", "ada1"]);

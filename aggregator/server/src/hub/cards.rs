@@ -1,7 +1,6 @@
-//! What connected agencies have on offer, for the catalogue: written down for each session, with the cards that its node
-//! has named.
+//! Stores the datasets and dataset cards that each session advertises, for the catalogue.
 //!
-//! No job depends on it: what cannot be written down is tried again with the next tick.
+//! No job depends on these writes, so a failed one is retried on the next tick.
 
 use std::collections::HashMap;
 
@@ -15,18 +14,18 @@ use tributary_wire::{DatasetName, Text};
 use super::Hub;
 use crate::runner::messages::Command;
 
-/// Sessions that are written down with one tick: after a restart hundreds may begin at once, and rounds wait meanwhile.
+/// Maximum sessions stored per tick. Hundreds may open after a restart, and rounds wait while they are stored.
 const AT_ONCE: usize = 16;
 
-// A card that can be made can be sent.
+// Every valid dataset card fits in a frame.
 const _: () = assert!(MAX_CARD_BYTES <= tributary_wire::limits::MAX_CARD_BYTES);
 
-/// Number of each agency's session that is written down.
+/// The identifier of each agency's last stored session.
 #[derive(Debug, Default)]
 pub(super) struct RecordedSessions(HashMap<String, u64>);
 
 impl Hub {
-    /// Writes down what agencies have on offer whose session is new, and asks their nodes for cards that are not here.
+    /// Stores the datasets that new sessions advertise, and requests missing dataset cards.
     pub(super) async fn note_offers(&mut self) {
         let is_new = |agency: &String, id: u64| self.recorded_sessions.0.get(agency) != Some(&id);
         let new = self.sessions.iter().filter(|(agency, session)| is_new(agency, session.id));
@@ -47,13 +46,13 @@ impl Hub {
                     self.recorded_sessions.0.insert(agency, id);
                 }
                 Err(error) => {
-                    tracing::debug!(%agency, %error, "its datasets are not written down yet");
+                    tracing::debug!(%agency, %error, "cannot store the agency's datasets yet");
                 }
             }
         }
     }
 
-    /// Only nodes that know what a card is have named one.
+    /// Requests dataset cards. Only nodes that support cards advertise them.
     fn ask_for_cards(&self, agency: &str, datasets: Vec<String>) {
         let Some(session) = self.sessions.get(agency) else { return };
         for dataset in datasets.into_iter().filter_map(|name| DatasetName::new(name).ok()) {
@@ -62,7 +61,7 @@ impl Hub {
         }
     }
 
-    /// Keeps a card, if it is the one that the agency's node has named, and signed.
+    /// Stores a dataset card if it is signed and matches the hash that the node advertised.
     pub(super) async fn take_card(&mut self, agency: &str, card: Card) {
         // A job that is drafted as soon as the card appears has to find the limits.
         self.write_limits(agency).await;
@@ -79,9 +78,9 @@ impl Hub {
                 if error.is::<StoreError>() {
                     self.recorded_sessions.0.remove(agency);
                 }
-                // The words may be the card's own.
+                // The error may quote the card.
                 let error = Text::clipped(format!("{error:#}"));
-                tracing::warn!(%agency, %dataset, %error, "a card is not taken");
+                tracing::warn!(%agency, %dataset, %error, "dataset card rejected");
             }
         }
     }
@@ -96,7 +95,7 @@ impl Hub {
         let hash = card_digest(&card).0;
         let card = SignedCard { text: String::from_utf8(card)?, signature };
         let kept = self.store.put_card(agency, dataset.as_str(), &hash, &card).await?;
-        anyhow::ensure!(kept, "its node has not named it, or it is here already");
+        anyhow::ensure!(kept, "the node has not advertised this card, or it is already stored");
         Ok(card.text)
     }
 }
@@ -173,7 +172,7 @@ mod tests {
     async fn a_card_is_asked_for_once_and_taken_only_as_it_was_named_and_signed() {
         let key = Identity::generate().unwrap();
         let (_dir, mut hub) = hub(&key).await;
-        // Earlier software names none, and is asked for none.
+        // An older node advertises no card, so none is requested.
         let mut received = open(&mut hub, 1, None).await;
         assert!(received.try_recv().is_err());
         assert_eq!(kept(&hub).await, None);

@@ -1,9 +1,9 @@
-//! Two running copies of one agency's data directory: moved to a new machine, and the old one left on.
+//! Detects two running copies of one agency's data directory, as when a node is migrated and the old one left running.
 //!
-//! Each process of a node says when it started, and how far its budget book is. While one is connected, a copy whose book
-//! falls short of what was heard of is refused, and so is one that started earlier. Either is told why. One whose book is longer
-//! first has to hold it against the other's: it may be an older copy that has spent on its own. Of processes nothing
-//! is kept over a restart: two that run then show themselves again. Knows no jobs.
+//! Each node process reports its start time and budget ledger head. While one is connected, a copy is refused, with the
+//! reason, if its ledger is behind the known head or it started earlier. A copy with a longer ledger must first compare
+//! it with the known head, because it may be an old copy that spent budget independently. Nothing is persisted: after a
+//! restart, duplicates are detected again.
 
 use std::collections::HashMap;
 
@@ -11,20 +11,20 @@ use tributary_wire::session::{BookMark, Hello, SessionRefusalCode};
 
 use super::{Hub, books};
 
-/// A process of a node: when it started, big-endian, and random bytes. So a later one is larger.
+/// A node's process identifier: the big-endian start time followed by random bytes, so later processes sort higher.
 type Process = [u8; 16];
 
-/// Who had the newest session of each agency, and where it came from.
+/// The process and address of each agency's newest session.
 #[derive(Debug, Default)]
 pub(super) struct DuplicateNodes {
     newest: HashMap<String, (Process, String)>,
-    /// Who was last told to hold its book against that of the node that is connected.
+    /// The process that was last asked to compare its ledger with the connected node's.
     compares: HashMap<String, Process>,
 }
 
 impl Hub {
-    /// Whether a node has yet to find out whether its book, which is longer than the one that is known, goes on from that: only
-    /// its agency can tell, and until then the node that is connected stays. One that comes again has found that it does.
+    /// Returns whether a node must first verify that its longer ledger extends the known head. Only the agency can
+    /// check this, and the connected node stays meanwhile. A node that reconnects has passed the check.
     pub(super) fn has_to_compare(
         &mut self,
         agency: &str,
@@ -40,9 +40,9 @@ impl Hub {
             && self.duplicates.compares.insert(agency.to_owned(), process) != Some(process)
     }
 
-    /// What the node is told whose session ends because this one begins; or why this one must not: another copy of its
-    /// node is connected that goes on, or its software is too old to find out whether it is a copy. `known` is what was
-    /// heard of the agency's budget book.
+    /// Decides whether a session may open, and returns the message for the session that it replaces. Refuses it if a
+    /// connected copy takes precedence, or its software is too old to detect that it is a copy. `known` is the agency's
+    /// last known ledger head.
     pub(super) fn judge(
         &mut self,
         agency: &str,
@@ -53,7 +53,7 @@ impl Hub {
         let live = self.sessions.get(agency).map(|session| session.hello.process);
         let is_another = live.is_some_and(|process| process != hello.process);
         if let Some(how) = books::shortfall(hello, known).filter(|_| is_another) {
-            let why = format!("which goes on because this one's {how}");
+            let why = format!("which continues because this one's {how}");
             let text = self.duplicates.two(agency, address, &why);
             return Err((SessionRefusalCode::Replaced, text));
         }
@@ -66,8 +66,8 @@ impl Hub {
 }
 
 impl DuplicateNodes {
-    /// Notes a session that begins, and says what the one before is told; why it must not begin, if its node is the
-    /// earlier one of two that run. `live`: whether the agency has a session already.
+    /// Records a new session and returns the message for the previous one. Refuses the earlier of two running
+    /// processes. `live` is whether the agency already has a session.
     fn judge(
         &mut self,
         agency: &str,
@@ -77,7 +77,7 @@ impl DuplicateNodes {
     ) -> Result<String, String> {
         let newer = || "a newer session of this agency".to_owned();
         let Some(process) = process else { return Ok(newer()) };
-        let later = "that started later, which goes on";
+        let later = "that started later, which continues";
         let before = self.newest.get(agency).filter(|_| live);
         if before.is_some_and(|(newest, _)| process < *newest) {
             return Err(self.two(agency, address, later));
@@ -87,12 +87,13 @@ impl DuplicateNodes {
         Ok(before.map_or_else(newer, |before| self.two(agency, &before, later)))
     }
 
-    /// That two run: one at an address, and the newest, of which `why` says why it goes on.
+    /// Formats the message about two copies: one at `address`, and the newest, which takes precedence for the reason
+    /// `why`.
     fn two(&self, agency: &str, address: &str, why: &str) -> String {
         let other = self.newest.get(agency).map_or("?", |(_, other)| other);
         format!(
-            "two copies of the data directory of {agency} run: this one at {address}, and one at {other} {why}. Stop the \
-             one that is not wanted for good"
+            "two copies of the data directory of {agency} run: this one at {address}, and one at {other} {why}. Stop \
+             the unwanted copy permanently"
         )
     }
 }
@@ -107,11 +108,11 @@ mod tests {
         let mut judge = |process: u8, live| {
             duplicates.judge("nih", Some([process; 16]), &format!("10.0.0.{process}"), live)
         };
-        // It connects, loses its line, and starts again.
+        // The node connects, reconnects, and restarts.
         for (process, live) in [(1, false), (1, true), (2, false)] {
             assert_eq!(judge(process, live).unwrap(), "a newer session of this agency");
         }
-        // A copy takes over: both the one that is replaced, and the same that comes back again and again, hear why.
+        // A copy takes over. The replaced process receives the reason, and again on each reconnection.
         for text in
             [judge(3, true).unwrap(), judge(2, true).unwrap_err(), judge(2, true).unwrap_err()]
         {
@@ -121,10 +122,10 @@ mod tests {
                 "{text}"
             );
         }
-        // The later one loses its line and comes back: it is still the one that goes on.
+        // The newer process still takes precedence after it reconnects.
         assert!(judge(2, false).is_ok() && judge(3, true).is_ok());
         assert!(judge(2, true).is_err());
-        // Earlier software says nothing of its process.
+        // Older nodes send no process identifier.
         assert!(duplicates.judge("nih", None, "?", true).is_ok());
     }
 }

@@ -1,4 +1,4 @@
-//! Jobs that ended while an agency was away, and still wait there for an approval.
+//! Notifies nodes of jobs that ended while they were disconnected, including jobs that still await approval there.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -10,14 +10,14 @@ use tributary_wire::session::{Hello, JobEnd, JobOutcome, ToNode};
 
 use super::Hub;
 
-/// Says to a node that missed it that a job is over.
+/// Builds the end-of-job frame for a node that missed the original.
 pub(super) fn end_of(job: [u8; 32]) -> ToNode {
     let text = Text::clipped("this job is over at the aggregator");
     ToNode::JobEnd(JobEnd { job, outcome: JobOutcome::Stopped, text, certificate: None })
 }
 
-/// The jobs that have begun here, by hash: read from the store when a node first names one that does not run. After a
-/// restart hundreds may, and rounds would wait if all jobs were read for each of them.
+/// Cache of started jobs by hash, loaded when a node first names a job that is not running. Hundreds of nodes may do so
+/// after a restart, and reading all jobs for each would delay rounds.
 #[derive(Debug, Default)]
 pub(super) struct BegunJobs {
     known: Option<HashMap<[u8; 32], String>>,
@@ -26,21 +26,21 @@ pub(super) struct BegunJobs {
 }
 
 impl BegunJobs {
-    /// One more has begun.
+    /// Adds a started job.
     pub(super) fn add(&mut self, hash: [u8; 32], id: &str) {
         if let Some(known) = &mut self.known {
             known.insert(hash, id.to_owned());
         }
     }
 
-    /// One more may have, whose hash is not known here.
+    /// Adds a job that may have started and whose hash is not loaded yet.
     pub(super) fn add_unread(&mut self, id: &str) {
         if self.known.is_some() {
             self.unread.insert(id.to_owned());
         }
     }
 
-    /// Another process may have begun and ended any.
+    /// Clears the cache, because another process may have started and ended any job.
     pub(super) fn forget(&mut self) {
         *self = Self::default();
     }
@@ -61,7 +61,7 @@ impl BegunJobs {
 }
 
 impl Hub {
-    /// Where the job with this hash stands; `None` if this state has never heard of it.
+    /// Returns the state of the job with this hash, or `None` if the store does not have it.
     pub(super) async fn state_of(
         &mut self,
         hash: &[u8; 32],
@@ -70,8 +70,8 @@ impl Hub {
         Ok(self.store.job_state(id).await?.map(|(state, _)| state))
     }
 
-    /// A node that is still in a job that is over here is let go, or it could never join another. One that this
-    /// state has never heard of is not over: an older backup may have been restored.
+    /// Releases a node from jobs that have ended, so that it can join others. An unknown job does not count as ended,
+    /// because an older backup may have been restored.
     pub(super) async fn let_go(
         &mut self,
         agency: &str,
@@ -87,17 +87,17 @@ impl Hub {
                 Some(_) => {}
                 None => tracing::error!(
                     %agency, job = %hex::encode(resume.job),
-                    "the agency is in a job that this state has never heard of. If an older backup was restored, restore \
-                     the newest aggregator.db instead; if it is lost, the agency ends the job with `agency-node job \
-                     abandon`"
+                    "the agency is in a job that is unknown to this aggregator. If an older backup was restored, \
+                     restore the newest aggregator.db instead; if it is lost, the agency ends the job with \
+                     `agency-node job abandon`"
                 ),
             }
         }
         Ok(())
     }
 
-    /// Answers for the jobs that a node says wait there and that are over here. One that this state has never heard of
-    /// is not: an older backup may have been restored.
+    /// Notifies a node of the end of jobs that still wait there. An unknown job does not count as ended, because an
+    /// older backup may have been restored.
     pub(super) async fn answer_for_waiting(
         &mut self,
         hello: &Hello,
@@ -167,7 +167,7 @@ mod tests {
             }
             assert!(sent.try_recv().is_err(), "{asked:?}");
         }
-        // Whatever a node names that never began is no reason to read all jobs once more.
+        // An unknown job hash from a node must not cause all jobs to be read again.
         hub.store.close().await;
         assert_eq!(hub.state_of(&hash("unknown")).await.unwrap(), None);
         hub.begun.add(hash("next"), "next");

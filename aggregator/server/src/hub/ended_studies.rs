@@ -1,7 +1,7 @@
-//! Studies that have ended before their last day, by whoever asked for them or with their access: agencies that know one hear
-//! of it once in each session, so that no data steward decides about it or believes it open. Others never hear of it.
+//! Announces studies that ended early because the requester closed them or lost access. Only agencies that know the
+//! study are notified, once per session, so that no data steward treats it as open.
 //!
-//! A job that goes on all the same needs its study: it ends first.
+//! The announcement waits until all jobs that use the study have ended.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -15,19 +15,19 @@ use tributary_wire::session::{StudyOffer, ToNode};
 use super::Hub;
 use super::studies::has_room;
 
-/// Who knows a study, and who has heard of its end.
+/// The agencies that were offered a study, and those notified of its end.
 #[derive(Debug, Default)]
 pub(super) struct Heard {
-    /// Agencies that were asked about it since this service began.
+    /// Agencies that were offered the study since the service started.
     pub(super) asked: HashSet<String>,
-    /// Why it has ended, once it has.
+    /// The reason why the study ended, if it has.
     pub(super) ended: Option<Text>,
-    /// Number of the session in which each agency has heard of that.
+    /// The session in which each agency was notified of the end.
     told: HashMap<String, u64>,
 }
 
 impl Heard {
-    /// The study has ended.
+    /// Marks the study as ended and records the reason.
     pub(super) fn end(&mut self, study: &Study, submitter: &str) {
         if let Some(project) = study.charter_of() {
             self.ended = Some(Text::clipped(format!("the project {project} is closed")));
@@ -35,16 +35,16 @@ impl Heard {
         }
         let who = member_of(submitter);
         let what = match (who == submitter, &study.project) {
-            (false, _) => "has no access any more",
+            (false, _) => "no longer has access",
             (true, None) => "has closed it or has lost their role",
-            (true, Some(_)) => "has closed it or is in its project no more",
+            (true, Some(_)) => "has closed it or has left its project",
         };
-        self.ended = Some(Text::clipped(format!("{who}, who had asked for it, {what}")));
+        self.ended = Some(Text::clipped(format!("{who}, who requested it, {what}")));
     }
 }
 
 impl Hub {
-    /// Tells agencies of the ends that they have yet to hear of in their sessions.
+    /// Sends each study's end to the agencies that have not received it in their current session.
     pub(super) fn send_ends(&mut self) {
         if !self.studies.all.iter().any(|known| known.heard.ended.is_some()) {
             return;

@@ -1,6 +1,6 @@
-//! Which projects an agency is in. One that has not joined gets the charter alone, and neither studies nor jobs.
+//! Project membership of agencies. Until an agency joins, it receives only the charter, and no studies or jobs.
 //!
-//! Only what it has said in its present session counts: it may have left while it was away.
+//! Only replies in the current session count, because the agency may have left while disconnected.
 
 use std::collections::HashMap;
 
@@ -16,7 +16,7 @@ use tributary_wire::session::{StudyAnswer, StudyReply};
 use super::Hub;
 use super::waiting::Wait;
 
-/// Until when an agency has joined, Unix seconds, by project and dataset.
+/// Expiry of an agency's memberships in Unix seconds, by project and dataset.
 #[derive(Debug, Default)]
 pub(super) struct Joined(HashMap<String, HashMap<String, i64>>);
 
@@ -24,12 +24,12 @@ pub(super) struct Joined(HashMap<String, HashMap<String, i64>>);
 pub(super) enum Unjoined {
     /// Agencies may yet join.
     Waits(Wait),
-    /// None can any more.
+    /// The project has ended, so no agency can join.
     Over(String),
 }
 
 impl Joined {
-    /// Takes an answer, if it is one to a charter.
+    /// Records a reply if it concerns a project charter.
     pub(super) fn hear(&mut self, study: &Study, reply: &StudyReply) {
         let Some(project) = study.charter_of() else { return };
         let until = if reply.answer == StudyAnswer::Approved { reply.until } else { 0 };
@@ -37,7 +37,7 @@ impl Joined {
         datasets.insert(study.dataset.clone(), i64::try_from(until).unwrap_or(i64::MAX));
     }
 
-    /// Whether it is in a project with a dataset now.
+    /// Returns whether the agency is currently in the project with this dataset.
     pub(super) fn has(&self, (project, dataset): (&str, &str)) -> bool {
         let until = self.0.get(project).and_then(|datasets| datasets.get(dataset));
         until.is_some_and(|until| *until > unix_now())
@@ -45,7 +45,7 @@ impl Joined {
 }
 
 impl Hub {
-    /// What keeps a job from its agencies, if it has a project that not all of them are in.
+    /// Returns why a job cannot start, if some of its agencies have not joined its project.
     pub(super) fn unjoined(
         &self,
         spec: &JobSpec,
@@ -69,7 +69,7 @@ impl Hub {
                     agencies: out.iter().map(|name| (*name).to_owned()).collect(),
                 },
                 text: format!(
-                    "waiting for {} to join project {name}; `aggregator project show {name}` has what they say",
+                    "waiting for {} to join project {name}; `aggregator project show {name}` shows their answers",
                     out.join(", ")
                 ),
             }),

@@ -35,7 +35,7 @@ impl Hub {
         let Some(limits) = self.unwritten_limits.get(agency) else { return };
         match self.store.put_limits(agency, limits.as_deref()).await {
             Ok(()) => _ = self.unwritten_limits.remove(agency),
-            Err(error) => tracing::debug!(%agency, %error, "its limits are not stored yet"),
+            Err(error) => tracing::debug!(%agency, %error, "cannot store the agency's limits yet"),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The one task that owns the sessions. It passes frames on to the tasks of jobs, and says which job begins and whose turn it
-//! is. It computes nothing for a job: see `runner/`.
+//! The hub, the single task that owns all sessions. It routes frames to job tasks and schedules jobs. A job's
+//! computation is in `runner/`.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -42,10 +42,10 @@ use crate::turns::Turns;
 pub use room::Limits;
 pub use sessions::{FromSession, Message, frame_queue};
 
-/// How often time passes for the jobs and the queue is looked at.
+/// Interval at which job timers advance and the queue is checked.
 const TICK: Duration = Duration::from_millis(200);
 
-/// How often the disk is looked at while all is well.
+/// Interval between checks of a healthy disk.
 const LOOK: Duration = Duration::from_secs(5);
 
 /// Owns the sessions, and the tasks of the jobs.
@@ -59,35 +59,35 @@ pub struct Hub {
     limits: Limits,
     started: Instant,
     sessions: HashMap<String, Session>,
-    /// Those that have begun, in that order.
+    /// Running jobs, in start order.
     jobs: Vec<jobs::Begun>,
     tasks: JoinSet<anyhow::Result<Exit>>,
     reports: (mpsc::UnboundedSender<Report>, mpsc::UnboundedReceiver<Report>),
-    /// Jobs that have not, in their places at the last look.
+    /// Jobs that have not started, in queue order as of the last tick.
     queue: Vec<Queued>,
-    /// The same by their identifier.
+    /// The state of each waiting job, by identifier.
     waiting: HashMap<String, waiting::Waiting>,
-    /// Jobs whose tasks have ended before they did. Their agencies' hellos are out of date.
+    /// Unfinished jobs whose tasks have exited. Their agencies' hello frames are out of date.
     left: HashSet<String>,
     /// Jobs whose tasks have failed, and that are tried again later.
     set_aside: jobs::SetAside,
-    /// Jobs that have begun and whose end no task has told the nodes yet.
+    /// Started jobs whose end has not been announced to the nodes.
     unended: HashSet<String>,
     /// Agency and job hash of the ends that found a session's queue full. Each tick sends them again.
     unsent_ends: Vec<(String, [u8; 32])>,
     /// A deadlock whose jobs have been offered again, to see whether it is real.
     suspected: Option<jobs::SuspectedDeadlock>,
-    /// `None` where a file has one process.
+    /// Cluster state; `None` with SQLite, which has a single process.
     sharing: Option<sharing::Sharing>,
     turns: Turns,
     askers: askers::Askers,
-    /// When agencies were asked again that had been busy.
+    /// When offers were last repeated to busy agencies.
     busy_asked: Instant,
-    /// When the disk was looked at last.
+    /// When the disk was last checked.
     disk_looked: Option<Instant>,
-    /// Every tick fails while the database is away: one line a minute says so.
+    /// Limits logging to one line a minute during a database outage, when every tick fails.
     outage: LogThrottle,
-    /// Told when a job was submitted.
+    /// Notified when a job is submitted.
     submitted: Arc<Notify>,
     draining: bool,
     duplicates: duplicates::DuplicateNodes,
@@ -104,7 +104,7 @@ struct Session {
     id: u64,
     hello: Hello,
     frames: mpsc::Sender<ToNode>,
-    /// While this is held the session's task reads on.
+    /// Dropping this sender stops the session's task.
     _keep: oneshot::Sender<()>,
 }
 
@@ -156,28 +156,28 @@ impl Hub {
         }
     }
 
-    /// Lets so many jobs train at a time.
+    /// Sets the limits on concurrent training jobs.
     pub fn with_limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
     }
 
-    /// Tells these metrics what happens.
+    /// Sets the metrics that the hub updates.
     pub fn with_metrics(mut self, metrics: Arc<Metrics>) -> Self {
         self.writer.metrics = metrics.clone();
         Self { metrics, ..self }
     }
 
-    /// Looks at the queue as soon as it is told that a job was submitted, and not at the next tick.
+    /// Makes the hub check the queue as soon as `submitted` is notified, without waiting for the next tick.
     pub fn with_submissions(self, submitted: Arc<Notify>) -> Self {
         Self { submitted, ..self }
     }
 
-    /// Runs until every sender is gone or `stop` resolves; then running attempts may come to their
-    /// end for as long as `drain`, and no other begins. State is durable at every moment, so stopping
-    /// loses nothing but what is running even then. While the disk takes nothing, everything waits.
+    /// Runs until every sender is dropped or `stop` resolves. Running attempts then have `drain` to finish, and no new
+    /// one starts. State is always durable, so only unfinished attempts are lost. All work waits while the disk rejects
+    /// writes.
     ///
     /// # Errors
-    /// When the database as a whole is damaged, or the service is to stop while the disk takes nothing.
+    /// If the whole database is damaged, or shutdown is requested while the disk rejects writes.
     pub async fn run(
         mut self,
         mut messages: mpsc::Receiver<Message>,
@@ -200,7 +200,7 @@ impl Hub {
         // Dropping the set stops the task.
         let mut background = JoinSet::new();
         background.spawn(crate::outage::watch(self.writer.clone(), process.unwrap_or_default()));
-        // Jobs that were running are taken up before any node is heard.
+        // Resume running jobs before handling any node's frames.
         let mut done = self.tick().await;
         loop {
             self.tolerate_temporary(done)?;
@@ -224,7 +224,7 @@ impl Hub {
                 },
             }
         }
-        // What was heard since the last tick: the agencies' older copies are told by it.
+        // Store the ledger heads received since the last tick; they reveal outdated copies of a node.
         self.note_books().await;
         // Each task ends between two steps.
         self.jobs.clear();
@@ -241,9 +241,9 @@ impl Hub {
     async fn tick(&mut self) -> anyhow::Result<()> {
         self.metrics.alive();
         self.look_at_disk().await;
-        // Before the jobs that name them.
+        // Studies are offered before the jobs that name them.
         self.offer_studies().await;
-        // Before sessions move: the next process begins with what this one has heard.
+        // Store ledger heads before sessions move, so that the next process has them.
         self.note_books().await;
         self.show_sessions().await;
         self.check_queue().await?;
@@ -259,19 +259,19 @@ impl Hub {
         Ok(())
     }
 
-    /// No further attempt and no further job begins.
+    /// Stops new attempts and jobs from starting.
     fn drain(&mut self) {
         self.draining = true;
         if self.jobs.iter().any(|job| job.view().in_attempt) {
-            tracing::info!("stopping; the running attempt may come to its end");
+            tracing::info!("stopping; the running attempt is allowed to finish");
         }
         self.jobs.iter_mut().for_each(|job| job.tell(Command::Drain));
     }
 
-    /// Looks whether the disk takes what is written, also while nobody wants anything written: an aggregator that cannot
-    /// serve a job is not ready for one.
+    /// Checks that the disk is writable, even when idle, so that the aggregator reports readiness only if it can serve
+    /// a job.
     async fn look_at_disk(&mut self) {
-        // Whoever waits knows better. Once nobody does, that is said with the next tick.
+        // A stalled writer reports the problem itself. Check again on the first tick after it recovers.
         if self.writer.is_stalled() {
             self.disk_looked = None;
             return;
@@ -289,12 +289,12 @@ impl Hub {
         if self.metrics.disk(problem.as_deref()) {
             match problem {
                 Some(problem) => tracing::error!("{problem}"),
-                None => tracing::info!("the disk takes what is written again"),
+                None => tracing::info!("the disk accepts writes again"),
             }
         }
     }
 
-    /// Goes on where looking something up has failed and can succeed later: the next tick tries again.
+    /// Ignores a temporary error, because the next tick retries.
     ///
     /// # Errors
     /// Any other error, and every one once the service is to stop.
@@ -308,13 +308,13 @@ impl Hub {
             return Err(error);
         }
         if self.outage.next(Instant::now()).is_some() {
-            tracing::error!("{error:#}. It is tried again");
+            tracing::error!("{error:#}. Retrying");
         }
         Ok(())
     }
 }
 
-/// Whether the same may succeed later, here or in another process.
+/// Returns whether the failed operation may succeed later, in this or another process.
 fn is_temporary(error: &anyhow::Error) -> bool {
     error.downcast_ref::<StoreError>().is_some_and(|error| {
         matches!(error, StoreError::NotOwner(_)) || error.failure_cause().is_temporary()

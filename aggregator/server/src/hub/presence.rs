@@ -1,4 +1,4 @@
-//! Tells the store who is connected, so that `aggregator status` and the other processes know. Knows no jobs.
+//! Stores which agencies are connected, for `aggregator status` and the other processes.
 
 use std::collections::HashMap;
 
@@ -6,12 +6,12 @@ use tributary_store::Connected;
 
 use super::Hub;
 
-/// Number of each agency's session that the store has; `None` while it has those of an earlier process.
+/// The stored session identifier of each agency; `None` while the store still has an earlier process's sessions.
 #[derive(Debug, Default)]
 pub(super) struct Shown(Option<HashMap<String, u64>>);
 
 impl Hub {
-    /// Writes down what has changed. What cannot be written is tried again.
+    /// Stores connection changes. A failed write is retried on the next tick.
     pub(super) async fn show_sessions(&mut self) {
         let shown = self.shown.0.as_ref();
         let process = self.sharing.as_ref().map_or("", |sharing| &sharing.cluster.name);
@@ -36,7 +36,7 @@ impl Hub {
                     self.sessions.iter().map(|(agency, session)| (agency.clone(), session.id));
                 self.shown.0 = Some(all.collect());
             }
-            Err(error) => tracing::debug!(%error, "who is connected is not written down yet"),
+            Err(error) => tracing::debug!(%error, "cannot store the connected agencies yet"),
         }
     }
 }

@@ -1,6 +1,6 @@
-//! The look at the queue: what has begun is taken up, and of the others it is found out who is there and why they wait.
+//! The periodic queue check: resumes started jobs, and determines why each other job waits.
 //!
-//! One that waits for a missing agency, or is held back, does not hold up those behind it.
+//! A job that is held or waits for an agency does not block the jobs behind it.
 
 use std::collections::{HashMap, HashSet};
 
@@ -35,13 +35,13 @@ impl Hub {
         queue.retain(|job| !runs.contains(job.id.as_str()) && is_here(&job.id));
         self.show_causes(&queue).await?;
         queue.retain(|job| !self.is_set_aside(&job.id));
-        // One that has begun goes first, whoever was put before it.
+        // Started jobs resume first, regardless of queue order.
         for job in queue.iter().filter(|job| job.state == JobState::Training) {
             let taken_up = self.take_up(job).await;
             self.isolate(&job.id, taken_up)?;
         }
         queue.retain(|job| job.state == JobState::Waiting);
-        // After the queue: a job's project was there before it.
+        // Read projects after the queue, so that every queued job's project is found.
         let (agencies, projects) = match queue.is_empty() {
             true => Default::default(),
             false => (self.store.agencies().await?, self.store.projects().await?),
@@ -66,7 +66,7 @@ impl Hub {
         let Some(job) = job else { return Ok(()) };
         match tributary_job::json::manifest(job.manifest.as_deref().unwrap_or_default()) {
             Ok(manifest) => {
-                // Their nodes come again, and say how far they are.
+                // The nodes reconnect and report their progress.
                 if self.left.remove(id) {
                     manifest.spec.agencies.iter().for_each(|agency| drop(self.close(agency)));
                 }
@@ -77,7 +77,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Looks whether everybody of a waiting job is there. `keys` are those of the enrolled agencies.
+    /// Checks whether all agencies of a waiting job are ready. `keys` are the signing keys of the enrolled agencies.
     async fn gather(
         &mut self,
         job: &Queued,
@@ -110,13 +110,13 @@ impl Hub {
         let lacks = match job.held {
             true => Some(Wait {
                 reason: WaitReason::Held,
-                text: "held back: `aggregator job resume` lets it take its turn".to_owned(),
+                text: "held back: `aggregator job resume` returns it to the queue".to_owned(),
             }),
             false => waiting.lacks(connected, stays_away, |name| keys.contains_key(name)),
         };
         match lacks.or(unjoined) {
             Some(reason) => (waiting.reason, waiting.ready) = (Some(reason), None),
-            // It holds until one of its sessions ends.
+            // The manifest stays valid until one of the job's sessions ends.
             None if waiting.ready.is_some() => {}
             None => {
                 let key_of = |name: &str| keys.get(name).map(hex::encode);
@@ -127,7 +127,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Writes down why jobs wait, where that is news.
+    /// Stores the wait reasons that have changed.
     async fn say_reasons(&mut self) -> anyhow::Result<()> {
         let news = self.waiting.iter().filter(|(_, job)| job.said != job.reason);
         let news: Vec<_> =
@@ -139,7 +139,7 @@ impl Hub {
             match self.writer_of(&id).commit(&id, commit).await {
                 Ok(()) => self.waiting.entry(id).and_modify(|job| job.said = Some(wait)),
                 Err(error @ StoreError::NotOwner(_)) => return Err(error.into()),
-                // Other jobs have nothing to do with it.
+                // This error affects only this job.
                 Err(error) if error.failure_cause() == FailureCause::Operation => {
                     self.fail(&id, error.to_string()).await?;
                     continue;

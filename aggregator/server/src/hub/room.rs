@@ -1,22 +1,23 @@
-//! Whether there is room for one more job: at each of its agencies, and on this machine.
+//! Admission control: checks the capacity for another job at its agencies and on this machine.
 //!
-//! Knows no store and no session. Jobs are counted in the order of the queue, so that none is overtaken where it waits.
+//! Jobs are counted in queue order, so that none is overtaken at the resource that it waits for. This module is
+//! independent of the store and sessions.
 
 use std::collections::HashMap;
 use std::num::{NonZeroU64, NonZeroUsize};
 
 use tributary_job::MAX_WAITING_QUESTIONS;
 
-/// What this machine has for jobs that train.
+/// This machine's limits for training jobs.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     jobs: usize,
-    /// Bytes.
+    /// Memory limit in bytes.
     memory: u64,
 }
 
 impl Limits {
-    /// As `[capacity]` says it.
+    /// Creates the limits from the `[capacity]` settings.
     pub fn of(jobs: Option<NonZeroUsize>, memory_mib: Option<NonZeroU64>) -> Self {
         let machine =
             || crate::machine_memory::machine_memory().map_or(u64::MAX, |bytes| bytes / 4 * 3);
@@ -27,23 +28,23 @@ impl Limits {
     }
 }
 
-/// A job, as far as it takes room.
+/// The resources that a job needs.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Demand<'a> {
     pub(super) id: &'a str,
     pub(super) agencies: &'a [String],
     pub(super) is_question: bool,
-    /// Bytes; `None` until it has begun, where nobody had to know before.
+    /// Estimated memory in bytes; `None` before the job starts, unless admission needed an estimate.
     pub(super) memory: Option<u64>,
 }
 
-/// What is taken.
+/// The capacity in use.
 pub(super) struct Room<'a> {
     limits: Limits,
     training: Vec<Demand<'a>>,
-    /// Jobs by agency and by whether they are questions.
+    /// Jobs by agency and by whether they are queries.
     at: HashMap<(&'a str, bool), Vec<&'a str>>,
-    /// The first that waits for this machine.
+    /// The first job that waits for this machine's capacity.
     next: Option<&'a str>,
 }
 
@@ -60,8 +61,8 @@ impl<'a> Room<'a> {
         }
     }
 
-    /// Whether a job may begin when it is its turn, or what it waits for. `takes` says how many training jobs an agency's
-    /// node holds at once.
+    /// Admits a job to start on its turn, or returns what it waits for. `training_slots` returns a node's maximum
+    /// number of concurrent training jobs.
     pub(super) fn admit(
         &mut self,
         job: Demand<'a>,
@@ -73,7 +74,7 @@ impl<'a> Room<'a> {
             let first = held.first().filter(|_| held.len() >= most)?;
             Some(format!("job {first} runs first: {agency} takes {most} at a time"))
         });
-        // Questions begin one after the other, and count from then on.
+        // Queries start one at a time, and count only after they start.
         if job.is_question {
             return at_agencies.map_or(Ok(()), Err);
         }
@@ -107,8 +108,8 @@ impl<'a> Room<'a> {
         let (needed_mib, mib) = (needed.div_ceil(1 << 20), memory >> 20);
         (needed > memory).then(|| {
             format!(
-                "job {first} runs first: with the jobs that train it would take {needed_mib} MiB of memory, and there are \
-                 {mib} (`capacity.memory_mib`)"
+                "job {first} runs first: together with the running jobs, this one would need {needed_mib} MiB of \
+                 memory, and there are {mib} (`capacity.memory_mib`)"
             )
         })
     }
@@ -124,7 +125,8 @@ impl<'a> Room<'a> {
 mod tests {
     use super::*;
 
-    /// What each of these training jobs is told, in order: a name, its agencies as letters, and MiB. Agency `b` takes two.
+    /// Returns the admission result of each training job, given as name, agencies (letters) and MiB. Agency `b` has two
+    /// slots.
     fn told(jobs: usize, all: &[(&str, &str, Option<u64>)]) -> Vec<String> {
         let rosters = all.iter().map(|job| job.1.chars().map(String::from).collect::<Vec<_>>());
         let rosters: Vec<_> = rosters.collect();
@@ -155,7 +157,7 @@ mod tests {
     fn jobs_begin_while_they_fit_and_one_alone_always_does() {
         assert_eq!(told(9, &[("1", "a", Some(500))]), [""]);
         let all = [("1", "a", Some(60)), ("2", "b", Some(40)), ("3", "c", Some(1))];
-        assert!(told(9, &all)[2].contains("take 101 MiB of memory, and there are 100"));
+        assert!(told(9, &all)[2].contains("need 101 MiB of memory, and there are 100"));
         assert_eq!(told(1, &all)[1], "job 1 runs first: 1 train at a time (`capacity.jobs`)");
         // A large one is not kept waiting for ever by small ones behind it.
         let all = [("1", "a", Some(60)), ("2", "b", Some(50)), ("3", "c", Some(1))];

@@ -1,4 +1,4 @@
-//! Which jobs begin, and whose turn it is: asks [`Room`] and [`Turns`], and tells the tasks.
+//! Starts and interleaves jobs: consults [`Room`] and [`Turns`], and sends their decisions to the job tasks.
 
 use tributary_control_plane::jobs::resource_estimate::ResourceEstimate;
 use tributary_coordinator::Standing;
@@ -13,7 +13,7 @@ use crate::runner::messages::{Command, Opening};
 use crate::turns::{Party, Step};
 
 impl Hub {
-    /// After whatever may change the answer: a tick, a job that stands elsewhere, a job that is over.
+    /// Recomputes the schedule. Called after each tick, and when a job changes state or ends.
     pub(super) fn schedule(&mut self) {
         if self.draining {
             return;
@@ -43,8 +43,8 @@ impl Hub {
         }
     }
 
-    /// The waiting jobs that have their agencies and room, in their order. Of questions the next is the first of whoever was
-    /// answered longest ago.
+    /// Returns the waiting jobs whose agencies and capacity are available, in order. Queries of the least recently
+    /// served submitter come first.
     fn admit(&mut self) -> Vec<String> {
         let waiting = &self.waiting;
         self.queue.retain(|job| waiting.get(&job.id).is_some_and(|job| job.ready.is_some()));
@@ -76,8 +76,8 @@ impl Hub {
         admitted
     }
 
-    /// Finds out how much memory a job takes that would train beside another. Deriving a plan can take a second, in which
-    /// frames wait: one at a time.
+    /// Estimates the memory of a job that would train concurrently with another. Handles one job per call, because
+    /// deriving a plan can delay frames by a second.
     fn estimate(&mut self) {
         let mut is_alone = self.jobs.iter().all(|job| job.spec.is_question());
         for queued in &self.queue {
@@ -91,7 +91,7 @@ impl Hub {
             }
             let uploads = self.capacity.uploads;
             let of = |job: Job| ResourceEstimate::of(job.plan(), &job.spec().training, uploads);
-            // One without a plan fails as soon as it begins.
+            // A job without a valid plan fails as soon as it starts.
             job.memory =
                 Some(blocking(|| Job::new(manifest.clone())).map_or(0, |job| of(job).memory));
             return;
@@ -100,7 +100,7 @@ impl Hub {
 
     fn waits(&mut self, id: &str, reason: &str) {
         if let Some(job) = self.waiting.get_mut(id) {
-            let text = format!("every agency is there; {reason}");
+            let text = format!("all agencies are ready; {reason}");
             job.reason = Some(Wait { reason: WaitReason::NoCapacity, text });
         }
     }
@@ -120,7 +120,7 @@ impl Hub {
     }
 }
 
-/// A job that would begin at once.
+/// Returns the scheduler entry of a job that is ready to start.
 fn party<'a>(id: &'a str, spec: &'a JobSpec) -> Party<'a> {
     Party {
         id,

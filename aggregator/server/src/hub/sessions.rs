@@ -1,4 +1,4 @@
-//! Sessions begin, speak and end. What a node says about a job goes to that job's task.
+//! Handles session events, and routes each node's job frames to that job's task.
 
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tributary_coordinator::bridge;
@@ -23,38 +23,38 @@ const _: () = assert!(
             + 64
 );
 
-/// What sessions tell the hub.
+/// An event that a session sends to the hub.
 #[derive(Debug)]
 pub enum FromSession {
     /// A node said hello.
     Opened {
-        /// Which session.
+        /// The session identifier.
         id: u64,
-        /// Whose, from its certificate.
+        /// The agency, from its client certificate.
         agency: String,
-        /// Where it connects from.
+        /// The node's remote address.
         address: String,
-        /// What it said.
+        /// The node's hello frame.
         hello: Hello,
-        /// Where frames for it go.
+        /// The queue of frames to the node.
         frames: mpsc::Sender<ToNode>,
         /// Dropped to end the session.
         keep: oneshot::Sender<()>,
     },
     /// A frame after the hello.
     Frame {
-        /// Which session.
+        /// The session identifier.
         id: u64,
-        /// Whose.
+        /// The session's agency.
         agency: String,
         /// The frame.
         frame: FromNode,
     },
     /// The session is gone.
     Closed {
-        /// Which session.
+        /// The session identifier.
         id: u64,
-        /// Whose.
+        /// The session's agency.
         agency: String,
     },
 }
@@ -64,7 +64,7 @@ pub fn frame_queue() -> (mpsc::Sender<ToNode>, mpsc::Receiver<ToNode>) {
     mpsc::channel(QUEUE)
 }
 
-/// What a session says, with the place that a frame takes among those of its session until it is handled.
+/// A session event, with the flow-control permit that a frame holds until it is handled.
 pub type Message = (FromSession, Option<OwnedSemaphorePermit>);
 
 impl Hub {
@@ -98,7 +98,7 @@ impl Hub {
         let known = match self.known_book(agency).await {
             Ok(known) => known,
             Err(error) => {
-                tracing::warn!(%agency, %error, "how far its budget book was cannot be read");
+                tracing::warn!(%agency, %error, "the agency's last known ledger head cannot be read");
                 let text = "the aggregator cannot read its own state now; this node tries again";
                 session.refuse(SessionRefusalCode::Busy, text);
                 return Ok(());
@@ -106,8 +106,8 @@ impl Hub {
         };
         if self.has_to_compare(agency, hello, known) {
             books::remind(agency, hello, known, frames);
-            let text = "another node of this agency is connected: this one holds its budget book against the other's, \
-                                and comes again";
+            let text = "another node of this agency is connected: this one compares its budget ledger with the other's, and \
+             reconnects";
             session.refuse(SessionRefusalCode::Busy, text);
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl Hub {
         match told {
             // A job's damaged row must not keep agencies out.
             Err(error) if !super::is_temporary(&error) => {
-                tracing::error!(%agency, "it cannot be told which of its jobs are over: {error:#}");
+                tracing::error!(%agency, "cannot notify the agency of its ended jobs: {error:#}");
             }
             told => told?,
         }
@@ -170,7 +170,7 @@ impl Hub {
         }
     }
 
-    /// A job wants a session ended: it says why, or that the node takes no frames.
+    /// Closes a session at a job's request. Without a reason, the node has stopped reading its frames.
     pub(super) fn break_off(&mut self, agency: &str, session: u64, why: Option<String>) {
         if !self.is_current(agency, session) {
             return;
@@ -180,11 +180,11 @@ impl Hub {
                 tracing::warn!(%agency, %reason, "session closed");
                 session.refuse(SessionRefusalCode::BadFrame, &reason);
             }
-            _ => tracing::warn!(%agency, "the agency does not take its frames; session closed"),
+            _ => tracing::warn!(%agency, "the agency does not read its frames; session closed"),
         }
     }
 
-    /// Lets an agency's session go, and tells its jobs. It ends when what is returned is dropped.
+    /// Removes an agency's session and notifies its jobs. The connection closes when the returned value is dropped.
     pub(super) fn close(&mut self, agency: &str) -> Option<Session> {
         let session = self.sessions.remove(agency)?;
         self.metrics.session_closed(agency);
@@ -202,7 +202,7 @@ impl Hub {
 }
 
 impl Session {
-    /// Says why. The session's task stops when this is dropped.
+    /// Sends a refusal frame. The session's task stops when the session is dropped.
     fn refuse(&self, code: SessionRefusalCode, text: &str) {
         let _ = self.frames.try_send(ToNode::Refused(Refused { code, text: Text::clipped(text) }));
     }

@@ -1,5 +1,5 @@
-//! The hub beside those of other processes: it takes the jobs that are to be here, hands over those that are not, and sends
-//! away the agencies of those.
+//! Job ownership in a cluster: claims the jobs assigned to this process, hands over the others, and disconnects their
+//! agencies.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -14,20 +14,20 @@ use crate::cluster::placement::{OpenJob, Placement, place};
 use crate::runner::messages::Command;
 use crate::runner::storing::Writer;
 
-/// Between two looks that are further apart, a whole job may have come and gone.
+/// If two checks are further apart than this, a job may have started and ended unobserved.
 const GAP: Duration = Duration::from_secs(2);
 
-/// What the hub knows of the jobs of all processes.
+/// The hub's view of the jobs of all processes.
 #[derive(Debug)]
 pub(super) struct Sharing {
     pub(super) cluster: Arc<Cluster>,
-    /// The terms in which this process has taken its jobs.
+    /// The ownership term (fencing token) of each job that this process has claimed.
     terms: HashMap<String, i64>,
-    /// Of each job that is not over: its agencies, and whether it is a question.
+    /// For each unfinished job, its agencies and whether it is a query.
     rosters: HashMap<String, (Vec<String>, bool)>,
-    /// Those of them that were seen to have begun.
+    /// The unfinished jobs that are known to have started.
     begun: HashSet<String>,
-    /// When they were looked at last.
+    /// When the jobs were last checked.
     looked: Instant,
 }
 
@@ -44,15 +44,15 @@ impl Hub {
         Self { sharing: cluster.map(new), ..self }
     }
 
-    /// Writes for a job for as long as no other process has taken it.
+    /// Returns a writer that works only until another process claims the job.
     pub(super) fn writer_of(&self, job: &str) -> Writer {
         // No job has a term below 0.
         let term = self.sharing.as_ref().map(|own| own.terms.get(job).copied().unwrap_or(-1));
         self.writer.clone().in_term(term)
     }
 
-    /// The jobs that may begin or be taken up here: this process has them, and all that they are linked with. `None` where
-    /// a file has one process.
+    /// Updates ownership and returns the jobs that may start or resume here, because this process owns their whole
+    /// group. Returns `None` with SQLite.
     pub(super) async fn share(&mut self) -> Result<Option<HashSet<String>>, StoreError> {
         let Some(mut sharing) = self.sharing.take() else { return Ok(None) };
         let here = self.share_by(&mut sharing).await;
@@ -61,7 +61,7 @@ impl Hub {
     }
 
     async fn share_by(&mut self, sharing: &mut Sharing) -> Result<HashSet<String>, StoreError> {
-        // Owners first: whoever has taken a job had its lease before.
+        // Read owners first: a process acquires its lease before it claims a job.
         let owned = self.store.owners().await?;
         let (processes, connected) =
             (self.store.processes().await?, self.store.connected_to().await?);
@@ -80,7 +80,7 @@ impl Hub {
         let Placement { groups, homes } = place(&names, &open, &sessions);
 
         let mut here = HashSet::new();
-        // Until its own lease is renewed it has no say.
+        // This process changes nothing until its own lease is renewed.
         if !names.contains(&cluster.name.as_str()) {
             return Ok(here);
         }
@@ -113,7 +113,7 @@ impl Hub {
         let elsewhere: HashMap<_, _> =
             elsewhere.map(|(a, home)| (a.to_owned(), home.to_owned())).collect();
         for (agency, process) in &elsewhere {
-            // Its node comes again, says where it stands, and is passed on.
+            // The node reconnects, reports its state, and is relayed.
             if self.close(agency).is_some() {
                 tracing::info!(%agency, %process, "its session moves to another process");
             }
@@ -122,7 +122,7 @@ impl Hub {
         Ok(here)
     }
 
-    /// Forgets what is over, reads what is new, and stops what another process has taken.
+    /// Drops ended jobs, loads new ones, and stops jobs that another process has claimed.
     async fn keep_up(&mut self, own: &mut Sharing, owned: &[Ownership]) -> Result<(), StoreError> {
         let open: HashMap<&str, &Ownership> = owned.iter().map(|job| (&*job.job, job)).collect();
         if std::mem::replace(&mut own.looked, Instant::now()).elapsed() > GAP {
@@ -158,14 +158,14 @@ impl Hub {
         Ok(())
     }
 
-    /// Whether a job has no task here. One that has is asked to end it between two attempts.
+    /// Returns whether a job has no task here. Otherwise asks the task to exit between two attempts.
     fn has_handed_over(&mut self, id: &str) -> bool {
         let Some(job) = self.jobs.iter_mut().find(|job| job.id == id) else { return true };
         job.tell(Command::Leave { at_once: false });
         false
     }
 
-    /// An agency that has no session here may have told another process more than this one knows.
+    /// Reloads the state of a disconnected agency, which may have sent updates to another process.
     pub(super) async fn read_again(&mut self, agency: &str) -> Result<(), StoreError> {
         if self.sharing.is_none() || self.sessions.contains_key(agency) {
             return Ok(());

@@ -1,6 +1,6 @@
-//! A job before its beginning: who is there for it, and in words why it waits.
+//! A job that has not started: which of its agencies are ready, and why it waits.
 //!
-//! Knows no store and no coordinator.
+//! This module is independent of the store and the coordinator.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,7 @@ use tributary_wire::reasons::WaitReason;
 
 use super::Session;
 
-/// Why a job waits, for programs and for people.
+/// The reason why a job waits, as a code and as text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Wait {
     pub(super) reason: WaitReason,
@@ -20,27 +20,27 @@ pub(super) struct Wait {
 /// A job that waits for its agencies.
 pub(super) struct Waiting {
     pub(super) gathering: Gathering,
-    /// What was last said about it.
+    /// The wait reason that was last stored.
     pub(super) said: Option<Wait>,
-    /// Why it waits now.
+    /// The current wait reason.
     pub(super) reason: Option<Wait>,
-    /// Its manifest, while everybody is there and nobody holds it back.
+    /// The manifest, while all agencies are ready and the job is not held.
     pub(super) ready: Option<Manifest>,
-    /// Bytes of memory that it takes, once somebody has wanted to know.
+    /// Estimated memory in bytes, computed on demand.
     pub(super) memory: Option<u64>,
-    /// The job from whose model it goes on.
+    /// The job whose model this job continues training.
     pub(super) from_job: Option<String>,
 }
 
 impl Waiting {
-    /// Before anybody was looked for.
+    /// Creates a waiting job with no agency present.
     pub(super) fn new(spec: JobSpec, from_job: Option<String>) -> Self {
         let gathering = Gathering::new(spec);
         let gathering = if from_job.is_some() { gathering.going_on() } else { gathering };
         Self { gathering, said: None, reason: None, ready: None, memory: None, from_job }
     }
 
-    /// Takes over who is connected, and with which datasets.
+    /// Updates which agencies are connected and offer the dataset.
     pub(super) fn look(&mut self, sessions: &HashMap<String, Session>) {
         let spec = self.gathering.spec();
         let (agencies, dataset) = (spec.agencies.clone(), spec.dataset.clone());
@@ -57,8 +57,8 @@ impl Waiting {
         }
     }
 
-    /// Why it cannot begin; `None` if everybody is there. `stays_away`: whether an agency's node does so because its budget book
-    /// falls short.
+    /// Returns why the job cannot start, or `None` if all agencies are ready. `stays_away` reports whether a node
+    /// refuses to connect because its budget ledger is outdated.
     pub(super) fn lacks(
         &self,
         connected: impl Fn(&str) -> bool,
@@ -88,7 +88,7 @@ impl Waiting {
         let why = [
             ("not enrolled", strangers),
             ("not connected", away),
-            ("stays away until somebody there acts, as its budget book is an older one", older),
+            ("refuses to connect until the agency acts, because its budget ledger is outdated", older),
             ("connected without that dataset", without),
         ];
         let why = why.into_iter().filter(|(_, names)| !names.is_empty());
@@ -158,7 +158,7 @@ mod tests {
         waiting.look(&sessions);
         let why = lacks(&waiting, &sessions).unwrap().text;
         assert!(why.ends_with(
-            "(stays away until somebody there acts, as its budget book is an older one: nih)"
+            "(refuses to connect until the agency acts, because its budget ledger is outdated: nih)"
         ));
     }
 }

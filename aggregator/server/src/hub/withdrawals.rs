@@ -1,6 +1,6 @@
-//! Datasets that agencies have withdrawn: each hello names them, and they are written down with the next ticks.
+//! Dataset withdrawals, which every hello frame lists and later ticks store.
 //!
-//! Ends no job: the agency's node does. What cannot be written down is tried again.
+//! The agency's node ends the affected jobs; this module does not. Failed writes are retried.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,15 +12,15 @@ use tributary_wire::session::{Hello, Withdrawal};
 
 use super::Hub;
 
-/// Withdrawals that are written down with one tick: rounds wait meanwhile.
+/// Maximum withdrawals stored per tick, because rounds wait meanwhile.
 const AT_ONCE: usize = 16;
 
-/// What nodes have named and nobody has looked at yet, by agency and dataset.
+/// Reported withdrawals that are not processed yet, by agency and dataset.
 #[derive(Debug, Default)]
 pub(super) struct Named(BTreeMap<(String, String), Withdrawal>);
 
 impl Named {
-    /// Remembers what a node names when it connects: all of them, each time.
+    /// Replaces an agency's pending withdrawals with the complete list in its hello frame.
     pub(super) fn hear(&mut self, agency: &str, hello: &Hello) {
         self.0.retain(|(known, _), _| known != agency);
         for withdrawal in &hello.withdrawals {
@@ -31,13 +31,13 @@ impl Named {
 }
 
 impl Hub {
-    /// Writes down what is new.
+    /// Stores new withdrawals.
     pub(super) async fn note_withdrawals(&mut self) {
         if self.withdrawals.0.is_empty() {
             return;
         }
         if let Err(error) = self.keep_withdrawals().await {
-            tracing::debug!(%error, "withdrawals are not written down yet");
+            tracing::debug!(%error, "cannot store withdrawals yet");
         }
     }
 
@@ -52,11 +52,11 @@ impl Hub {
             let key = key.map(|known| VerifyingKey(known.signing_key));
             let digest = withdrawal_digest(&agency, &dataset, named.unix_seconds);
             if key.is_none_or(|key| key.verify(&digest.0, &named.signature).is_err()) {
-                tracing::warn!(%agency, %dataset, "a withdrawal that its agency has not signed is not kept");
+                tracing::warn!(%agency, %dataset, "ignored a withdrawal without a valid agency signature");
                 continue;
             }
             if !has_room(&known, &agency) {
-                tracing::warn!(%agency, %dataset, "one withdrawal more than an agency can name is not kept");
+                tracing::warn!(%agency, %dataset, "ignored a withdrawal beyond the limit per agency");
                 continue;
             }
             let withdrawal = StoredWithdrawal {
@@ -72,14 +72,14 @@ impl Hub {
             known.insert((agency.clone(), dataset.clone()));
             tracing::warn!(
                 %agency, %dataset,
-                "the agency has withdrawn the dataset: `aggregator lineage --dataset` names the models that have it in them"
+                "the agency has withdrawn the dataset: `aggregator lineage --dataset` lists the models that were trained on it"
             );
         }
         Ok(())
     }
 }
 
-/// Whether an agency can have withdrawn one dataset more: each hello has room for all of them.
+/// Returns whether an agency is below the withdrawal limit, which ensures that all fit in one hello frame.
 fn has_room(known: &BTreeSet<(String, String)>, agency: &str) -> bool {
     known.iter().filter(|(other, _)| other == agency).count() < MAX_WITHDRAWALS
 }

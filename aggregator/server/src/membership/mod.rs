@@ -1,4 +1,4 @@
-//! Enrolment and renewal: who gets a certificate, and what is remembered of it before it is handed out.
+//! Enrolment and certificate renewal. Every certificate is stored before it is returned.
 
 mod replies;
 
@@ -29,7 +29,7 @@ use tributary_wire::v1::{
 use self::replies::{EnrolmentRequest, IssuedCertificate, RecentReplies};
 use crate::service::check_version;
 
-/// What the store says about the issuer of a certificate of an agency's own authority.
+/// The stored issuer of a certificate from an agency's own certificate authority.
 const FOREIGN: &str = "foreign";
 
 /// Turns tokens and old certificates into new ones.
@@ -65,7 +65,7 @@ impl MembershipService {
         let member = token.member();
         match (member, &ask.signing_key) {
             (Member::Agency(_), None) => {
-                return Err(Status::invalid_argument("an agency enrols with a signing key"));
+                return Err(Status::invalid_argument("an agency needs a signing key to enrol"));
             }
             (Member::Person(..), Some(_)) => {
                 return Err(Status::permission_denied(format!(
@@ -98,7 +98,7 @@ impl MembershipService {
             }
         }
         let until = codes::allowed_until(&self.store, &token).await.map_err(unavailable)?;
-        // Before the certificate is made: one from before the last enrolment counts as replaced.
+        // Take the time before issuing: a certificate older than the last enrolment counts as replaced.
         let now = unix_now();
         // The request is checked before the token is used up: a mistake costs no token.
         let (chain, certificate) = match &ask.certificate_request {
@@ -138,7 +138,7 @@ impl MembershipService {
         if before.iter().any(is_replaced) {
             tracing::warn!(
                 "{member} was enrolled already, and has another signing key now: ask the agency by telephone whether \
-                 that was its doing; if not, `aggregator node revoke {member}`"
+                 it made this change; if not, `aggregator node revoke {member}`"
             );
         }
         let serial = certificate.serial.clone();
@@ -179,7 +179,8 @@ impl Membership for MembershipService {
             }
             Some(request) => {
                 let parent = Some(shown.serial.clone());
-                // Only the provider gives more time. A new key or authority needs none.
+                // Only a sign-in at the identity provider extends the lifetime. Changing the key or authority does
+                // not.
                 let is_vouched = self.store.has_account(&name).await.map_err(unavailable)?;
                 let until = is_vouched.then_some(shown.not_after);
                 let (pem, new) =
@@ -210,7 +211,7 @@ impl MembershipService {
         actor.note(&self.store, act).await.map_err(unavailable)
     }
 
-    /// A certificate that ends at `until`, or after the usual lifetime.
+    /// Issues a certificate that expires at `until`, or after the default lifetime.
     fn issue(
         &self,
         ca: &CertificateAuthority,
@@ -233,7 +234,7 @@ impl MembershipService {
     }
 }
 
-/// The certificate that an agency with its own authority shows while it enrols.
+/// Returns the certificate that an agency with its own authority presents during enrolment.
 fn foreign(member: &Member, peer: Option<&PeerInfo>) -> Result<NewCertificate, Status> {
     let shown = peer.and_then(|peer| match (&peer.identity, &peer.certificate) {
         (PeerIdentity::Member(shown), Some(certificate)) if certificate.foreign => {

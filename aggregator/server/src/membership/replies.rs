@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 /// More replies than a federation has agencies; each takes about a kilobyte.
 const MAX_REPLIES: usize = 4096;
 
-/// Everything that a request for an enrolment says.
+/// The complete content of an enrolment request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct EnrolmentRequest {
     pub(super) token_hash: [u8; 32],

@@ -1,18 +1,19 @@
-//! A job's time. It stands still while the aggregator does: no agency is late because a disk was full.
+//! A job's clock. It pauses while the aggregator is stalled, so that a full disk causes no agency to time out.
 
 use std::time::{Duration, Instant};
 
 use tributary_coordinator::Now;
 
-/// The hub ticks five times a second. A longer silence is its own delay, in which frames of agencies have waited.
+/// Maximum idle time that is counted. The hub ticks five times a second, so a longer gap is the hub's delay and not an
+/// agency's.
 const LONGEST_REST: Duration = Duration::from_secs(1);
 
-/// Begins at 0.
+/// The elapsed time of a job, starting at 0.
 #[derive(Debug, Default)]
 pub(super) struct Clock {
     /// Time up to `since`.
     counted: Duration,
-    /// When it was last looked at.
+    /// When the clock was last updated.
     since: Option<Instant>,
 }
 
@@ -22,17 +23,17 @@ impl Clock {
         Now { millis: self.counted.as_millis() as u64, unix: tributary_control_plane::unix_now() }
     }
 
-    /// The job waits: for the hub, or for the store.
+    /// Marks the start of a wait for the hub or the store.
     pub(super) fn rest(&mut self) {
         self.count(Duration::MAX);
     }
 
-    /// The hub has spoken.
+    /// Marks the arrival of a command from the hub.
     pub(super) fn wake(&mut self) {
         self.count(LONGEST_REST);
     }
 
-    /// The store has answered.
+    /// Marks the end of a wait for the store, which is not counted.
     pub(super) fn stored(&mut self) {
         self.count(Duration::ZERO);
     }
@@ -42,7 +43,7 @@ impl Clock {
         self.counted += time;
     }
 
-    /// Counts the time since the last look, up to `most`.
+    /// Adds the time since the last update, up to `limit`.
     fn count(&mut self, most: Duration) {
         let now = Instant::now();
         let passed = self.since.replace(now).map_or(Duration::ZERO, |since| now - since);

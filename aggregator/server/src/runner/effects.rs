@@ -1,4 +1,4 @@
-//! Carrying out what the coordinator wants, in order: durable first, then sent.
+//! Applies the coordinator's effects in order: state is made durable before frames are sent.
 
 use std::time::{Duration, Instant};
 
@@ -58,8 +58,7 @@ impl Runner {
         }
     }
 
-    /// Makes a step durable; then every agency that is there gets the new head of the record, if the
-    /// step is one that nobody may take back.
+    /// Makes a step durable. If the step is irrevocable, sends the job log's checkpoint to all connected agencies.
     async fn persist(&mut self, update: DurableUpdate) -> anyhow::Result<()> {
         let checkpoint = update.checkpoint.as_ref().and_then(|head| self.bridge.checkpoint(head));
         let aborted = update.entries.iter().any(|entry| entry.kind == KIND_ABORT);
@@ -93,10 +92,11 @@ impl Runner {
         Ok(())
     }
 
-    /// Whether the step is durable. If it is this job alone that cannot be stored, it ends and lets its agencies go.
+    /// Commits a step and returns whether it is durable. If the failure affects only this job, ends the job and
+    /// releases its agencies.
     ///
     /// # Errors
-    /// If nothing may go on.
+    /// If the store as a whole fails, or another process owns the job.
     pub(super) async fn commit(&mut self, commit: Commit<StoredBlob>) -> anyhow::Result<bool> {
         self.clock.rest();
         let stored = self.context.writer.commit(&self.id, commit).await;
@@ -128,7 +128,7 @@ impl Runner {
         Ok(())
     }
 
-    /// What `status` shows follows the phases of a round; not being written at once costs nothing.
+    /// Stores the progress that `status` shows. Writes are throttled, because a delay is harmless.
     pub(super) async fn show_progress(&mut self) -> anyhow::Result<()> {
         if self.is_over || self.progress_at.elapsed() < PROGRESS_AGE {
             return Ok(());
@@ -142,7 +142,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Tells the metrics where a job stands that trains.
+    /// Updates the metrics of a training job.
     fn watch(&mut self) {
         if self.is_question() || self.is_over {
             return;
@@ -163,13 +163,13 @@ impl Runner {
         for frame in frames {
             self.context.writer.metrics.sent(frame_bytes(&frame));
             if queue.try_send(frame).is_err() {
-                // Gone, or too slow to be waited for.
+                // The node has disconnected or is too slow.
                 return self.break_off(node, None);
             }
         }
     }
 
-    /// Has the hub end an agency's session. Every job of the agency hears of that, this one too.
+    /// Asks the hub to close an agency's session. The hub notifies all of the agency's jobs, including this one.
     fn break_off(&mut self, node: NodeIndex, why: Option<String>) {
         let agency = self.agency(node).map(str::to_owned);
         if let Some(link) = agency.and_then(|agency| self.links.remove(&agency)) {
@@ -190,7 +190,7 @@ fn job_state(complete: bool) -> JobState {
     if complete { JobState::Done } else { JobState::Failed }
 }
 
-/// A coordinator's step as the store takes it.
+/// Converts a coordinator's update to a store commit.
 pub(super) fn commit_of(update: DurableUpdate) -> anyhow::Result<Commit<StoredBlob>> {
     let record = update
         .entries

@@ -1,4 +1,4 @@
-//! What the hub and the task of a job say to each other.
+//! Messages between the hub and a job's task.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tributary_wire::session::{FromNode, Hello, ToNode};
 
 use super::storing::Writer;
 
-/// What a job's task is given once.
+/// The dependencies that a job's task receives at startup.
 pub(crate) struct Context {
     pub(crate) writer: Writer,
     pub(crate) timeouts: Timeouts,
@@ -28,11 +28,11 @@ impl Context {
     }
 }
 
-/// How a job comes to run here.
+/// How a job's task starts.
 pub(crate) enum Opening {
-    /// It begins, and has the turn.
+    /// A new job, which starts with the turn.
     Begin { manifest: Box<Manifest>, from_job: Option<String> },
-    /// It has begun in an earlier process, and waits for its turn.
+    /// A job that started in an earlier process, which waits for its turn.
     Restore(Box<tributary_store::Job>),
 }
 
@@ -43,18 +43,18 @@ pub(crate) struct Link {
     pub(crate) hello: Hello,
     /// Weak: the session ends when the hub lets it go.
     pub(crate) frames: mpsc::WeakSender<ToNode>,
-    /// What the job names: an agency that has yet to hear of it would refuse the job for good.
+    /// Offers of the job's project and study. An agency that lacks them would refuse the job permanently.
     pub(crate) before_offer: Vec<ToNode>,
 }
 
-/// From the hub.
+/// A command from the hub to a job's task.
 pub(crate) enum Command {
     Connected(Box<Link>),
     Disconnected(String),
     Frame {
         agency: String,
         frame: Box<FromNode>,
-        /// Its place among the frames of its session that may wait.
+        /// The session's flow-control permit, held until the frame is handled.
         room: Option<OwnedSemaphorePermit>,
     },
     /// A card has come into the catalogue.
@@ -62,22 +62,22 @@ pub(crate) enum Command {
         agency: String,
         card: String,
     },
-    /// Time passes. A job that is not open in the store any more was cancelled.
+    /// Advances timers. A job that is no longer open in the store was cancelled.
     Tick {
         is_open: bool,
     },
-    /// A node that was busy does not report that it is free again. While another job goes first at one of its agencies, being busy is
-    /// no reason to end: the node may lack memory or budget for both.
+    /// Repeats the offer to busy nodes, which do not report when they are free. While the job is behind another at one
+    /// of its agencies, a busy node does not end it: the node may lack memory or budget for both.
     AskBusy {
         is_behind: bool,
     },
-    /// Its turn ends with the running attempt.
+    /// Ends the job's turn after the running attempt.
     Hold,
-    /// It has the turn.
+    /// Gives the job the turn.
     GoOn,
     /// No further attempt begins in this process.
     Drain,
-    /// It is to go on in another process: as soon as that loses nothing, unless the other has it already.
+    /// Hands the job over to another process: once no work is lost, or immediately if that process already owns it.
     Leave {
         at_once: bool,
     },
@@ -86,28 +86,28 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Whether the hub decides nothing about the job's turn until it has seen the outcome.
+    /// Returns whether the hub must see this command's outcome before it schedules the job again.
     pub(crate) fn is_about_turn(&self) -> bool {
         matches!(self, Self::Hold | Self::GoOn | Self::Drain)
     }
 }
 
-/// Where a job stands.
+/// The state that a job's task publishes to the hub.
 #[derive(Debug, Clone)]
 pub(crate) struct View {
-    /// Commands that it has carried out, the opening among them.
+    /// Number of commands handled, counting startup as one.
     pub(crate) handled: u64,
-    /// Known before any agency hears of the job.
+    /// The manifest hash, set before the job is offered to any agency.
     pub(crate) hash: Option<[u8; 32]>,
-    /// Bytes that it takes at most; known with the hash.
+    /// Estimated peak memory in bytes, set together with the hash.
     pub(crate) memory: Option<u64>,
     pub(crate) standing: Standing,
-    /// Whether no keys are agreed on yet.
+    /// Whether the job is still in the offer phase, before key agreement.
     pub(crate) is_offered: bool,
     pub(crate) in_attempt: bool,
     /// Milliseconds that its newest attempt took.
     pub(crate) last_attempt: u64,
-    /// What it holds at its agencies; `None` for a question, and until it is opened.
+    /// The job's reservations at its agencies; `None` for a query and during startup.
     pub(crate) claim: Option<Arc<Claim>>,
 }
 
@@ -125,20 +125,20 @@ impl View {
     };
 }
 
-/// To the hub.
+/// A message from a job's task to the hub.
 #[derive(Debug)]
 pub(crate) enum Report {
-    /// A job's [`View`] is another.
+    /// A job's [`View`] has changed.
     Changed,
-    /// A session has to end: its node is told why, or takes no frames.
+    /// A session must close. Without a reason, its node has stopped reading frames.
     Broken { agency: String, session: u64, why: Option<String> },
 }
 
 /// How a task ends.
 #[derive(Debug)]
 pub(crate) enum Exit {
-    /// The job is over, as these sessions have heard.
+    /// The job has ended, and these sessions were notified.
     Over(HashSet<u64>),
-    /// It is to go on in another process.
+    /// The job will continue in another process.
     Stopped,
 }

@@ -1,7 +1,7 @@
-//! The task of one job that has begun: it owns the coordinator, and does what that wants in order.
+//! The task of one running job. It owns the coordinator and applies its effects in order.
 //!
-//! What it computes or stores holds up no other job. Must not know: other jobs, and how a session comes about. The hub says
-//! who is there and whose turn it is.
+//! Its computation and writes block no other job. This module is independent of other jobs and of session setup: the
+//! hub reports connections and schedules turns.
 
 mod clock;
 mod effects;
@@ -39,7 +39,7 @@ struct Runner {
     links: HashMap<String, Link>,
     sources: sources::Sources,
     began: Instant,
-    /// Where it stood when the metrics were last told, and since when.
+    /// The stage at the last metrics update.
     stage: &'static str,
     since_stage: Instant,
     since_round: Instant,
@@ -47,11 +47,11 @@ struct Runner {
     progress_said: String,
     progress_at: Instant,
     is_over: bool,
-    /// Whether it ends here when no attempt runs.
+    /// Whether the task exits, for a handover, once no attempt is running.
     is_leaving: bool,
 }
 
-/// Runs a job until it is over, or the hub lets go of its commands.
+/// Runs a job until it ends or the hub drops its command channel.
 ///
 /// # Errors
 /// If its state cannot be read or written. The hub shows the cause and starts it again later.
@@ -64,7 +64,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     let opened = opening::open(id, opening, context, &view).await;
     let Some(mut job) = opened? else { return Ok(Exit::Over(HashSet::new())) };
-    // The opening counts as one.
+    // Startup counts as the first command.
     let (mut handled, mut is_about_turn) = (1, true);
     while !job.is_over {
         job.show(&view, handled, is_about_turn);
@@ -155,7 +155,7 @@ impl Runner {
                 self.coordinator.drain();
                 Ok(())
             }
-            // Elsewhere it would have to be asked again.
+            // A query in progress cannot resume in another process, so it finishes here.
             Command::Leave { .. } if self.is_question() && !self.coordinator.is_offered() => Ok(()),
             Command::Leave { .. } => {
                 self.coordinator.drain();
@@ -170,7 +170,7 @@ impl Runner {
         }
     }
 
-    /// Tells the coordinator that an agency is there, if it is.
+    /// Reports an agency to the coordinator as connected, if it has a session.
     async fn arrived(&mut self, agency: &str) -> anyhow::Result<()> {
         let (Some(link), Some(node)) = (self.links.get(agency), self.index_of(agency)) else {
             return Ok(());
@@ -179,7 +179,7 @@ impl Runner {
             true => self.bridge.resume_question(&link.hello, self.coordinator.epoch()),
             false => self.bridge.resume(&link.hello),
         };
-        // What it was told before must still be true.
+        // Send the checkpoint, so that the node can verify it against those that it received earlier.
         let head = self.coordinator.checkpoint();
         let checkpoint = head.and_then(|head| self.bridge.checkpoint(head));
         self.send(node, checkpoint.into_iter().collect());
@@ -214,7 +214,7 @@ impl Runner {
         }
     }
 
-    /// Gives the coordinator an event and does what it wants.
+    /// Passes an event to the coordinator and applies the resulting effects.
     async fn handle(&mut self, event: Event) -> anyhow::Result<()> {
         if self.is_over {
             return Ok(());
@@ -224,7 +224,7 @@ impl Runner {
         self.carry_out(effects).await
     }
 
-    /// Lets the hub see where the job stands, and wakes it if turns may depend on that.
+    /// Publishes the job's state, and wakes the hub if scheduling may depend on it.
     fn show(&self, view: &watch::Sender<View>, handled: u64, is_awaited: bool) {
         let (before, job) = (view.borrow().clone(), &self.coordinator);
         // Past the offer the claim stays the same, and frames are many.
@@ -250,7 +250,7 @@ impl Runner {
         self.coordinator.job().spec().is_question()
     }
 
-    /// An agency's place in the roster.
+    /// Returns an agency's index in the roster.
     fn index_of(&self, agency: &str) -> Option<NodeIndex> {
         self.coordinator.manifest().index_of(agency).map(NodeIndex)
     }

@@ -1,4 +1,4 @@
-//! A job begins, or is taken up again from what is stored.
+//! Starts a new job, or restores one from the store.
 
 use anyhow::{Context as _, bail};
 use tokio::sync::watch;
@@ -20,11 +20,10 @@ use super::effects::commit_of;
 use super::messages::{Context, Opening, View};
 use crate::blocking;
 
-/// Why a question ends that was running when the service stopped.
-const INTERRUPTED: &str = "the service restarted while it was answered: ask again. What agencies had charged for it \
-                           stays charged";
+/// The end reason of a query that was running when the service stopped.
+const INTERRUPTED: &str = "the service restarted while the query was running: ask again. Budget that agencies had charged for it stays charged";
 
-/// `None` if the job has failed before it had a coordinator.
+/// Creates a job's runner. Returns `None` if the job failed before it had a coordinator.
 pub(super) async fn open(
     id: String,
     opening: Opening,
@@ -57,7 +56,7 @@ pub(super) async fn open(
     Ok(Some(runner))
 }
 
-/// A coordinator with its first effects, or why the job cannot be.
+/// A coordinator with its initial effects, or the reason why the job cannot run.
 type Made = anyhow::Result<(Coordinator, Bridge, Vec<Effect>)>;
 
 /// # Errors
@@ -72,7 +71,7 @@ async fn begin(
         Err(OperationError::Store(error)) => return Err(error.into()),
         Err(error) => return Ok(Err(error.into())),
     };
-    // The first values of a large model are drawn here.
+    // Initialising a large model's parameters takes time.
     Ok(blocking(|| {
         manifest.start = other.as_ref().map(Predecessor::start).transpose()?;
         let job = Job::new(manifest)?;
@@ -93,9 +92,9 @@ async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result
         Err(_) => {
             let (id, other) = (&job.id, job.from_job.as_deref().unwrap_or_default());
             bail!(
-                "job {id} goes on from the model of job {other}, which is not in aggregator.db any more: put the newest \
-                 backup back that has it (`aggregator backup restore`) and start the service again, or end the job with \
-                 `aggregator job cancel {id}`"
+                "job {id} continues from the model of job {other}, which is no longer in aggregator.db: restore the \
+                 newest backup that has it (`aggregator backup restore`) and start the service again, or end the job \
+                 with `aggregator job cancel {id}`"
             );
         }
     };
@@ -121,7 +120,7 @@ async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result
 }
 
 impl Runner {
-    /// One commit: a job that trains has its manifest, its first entry and its snapshot.
+    /// Commits the manifest, the first job log entry and the snapshot atomically.
     async fn store_beginning(&mut self, effects: Vec<Effect>) -> anyhow::Result<()> {
         let mut effects = effects.into_iter();
         let first = match effects.next() {
@@ -139,31 +138,31 @@ impl Runner {
         self.carry_out(effects.collect()).await
     }
 
-    /// A question that was being answered ends instead: some of its agencies may have restarted, too, and they have closed
-    /// it. One that waits for agencies to accept it goes on waiting.
+    /// Resumes a restored job. A query in progress ends instead, because agencies that also restarted have closed it. A
+    /// query that awaits acceptance keeps waiting.
     async fn go_on_after_restart(&mut self) -> anyhow::Result<()> {
         self.coordinator.hold();
         let (job, state) = (self.coordinator.job(), self.coordinator.state());
         if !self.is_question() {
-            tracing::info!(job = %self.id, round = state.completed, "job goes on after a restart");
+            tracing::info!(job = %self.id, round = state.completed, "job resumes after a restart");
             return self.carry_out(Vec::new()).await;
         }
         match job.plan().next(state.outline()) {
-            // Nobody was asked for keys yet.
+            // Key agreement has not started.
             _ if self.coordinator.epoch() == 0 => Ok(()),
-            // Its sum is certified, and only its end was not written down.
+            // The sum is certified; only the job's end was not stored.
             None => self.handle(Event::Tick).await,
             Some(_) => self.handle(Event::Cancelled(INTERRUPTED.into())).await,
         }
     }
 }
 
-/// When a job's clock begins.
+/// Returns the initial time of a job's clock.
 fn at_first() -> Now {
     Now { millis: 0, unix: unix_now() }
 }
 
-/// The job from whose model another one goes on.
+/// Loads the job whose model this job continues training.
 async fn predecessor(
     context: &Context,
     from_job: Option<&str>,
@@ -174,7 +173,7 @@ async fn predecessor(
     }
 }
 
-/// What speaks for a job, the model that it goes on from, and what its coordinator is given.
+/// Builds a job's protocol bridge, starting model and coordinator setup.
 fn parts(
     context: &Context,
     job: &Job,
@@ -184,7 +183,7 @@ fn parts(
     let timeouts = match job.spec().is_question() {
         // A round of an analysis computes on every row.
         true if job.plan().is_analysis => Timeouts { rejoin: crate::turns::longest(all), ..all },
-        // It trains nothing, and nobody is waited for that cannot be back in a moment.
+        // A query does no training, and waits only briefly for a node to reconnect.
         true => Timeouts { train: all.step, rejoin: crate::turns::longest(all), ..all },
         false => all,
     };

@@ -1,5 +1,5 @@
-//! What agencies mean that refuse a job which trains, for readers of its status: they send codes, and perhaps a steward's message. Who asks a
-//! question hears the same from [`tributary_control_plane::query`].
+//! Explains refusals of a training job in its status. Agencies send only a code and possibly a steward's message.
+//! [`tributary_control_plane::query`] does the same for queries.
 
 use tributary_control_plane::query::OUTSIDE_PROJECT;
 use tributary_control_plane::studies::{self, is_over};
@@ -12,14 +12,14 @@ use tributary_store::Store;
 use tributary_value::terminal::printable;
 use tributary_wire::session::RefusalCode;
 
-/// What a dataset that has changed means for the job, and what helps.
-const CHANGED: &str = "the dataset there is not what the job began with, or a database that was read again, and a job whose \
-                       records are partly held out cannot go on with another one; a new job reads it as it is now";
+/// The explanation and remedy for a changed dataset.
+const CHANGED: &str = "the agency's dataset has changed since the job began, or is a database that was read again, and a job with held-out \
+ records cannot continue on different data; a new job reads the current data";
 
-/// Digits of a study's hash by which it is named.
+/// Number of hexadecimal digits in a study's short identifier.
 const SHORT: usize = 12;
 
-/// Puts words behind a code that says too little.
+/// Appends an explanation to a refusal whose code is not self-explanatory.
 pub(super) async fn explain(store: &Store, event: Event, spec: &JobSpec) -> Event {
     let Event::Refused(node, refusal, mut reason) = event else { return event };
     let is_code = |code: RefusalCode| reason.cause() == Some(code);
@@ -46,7 +46,7 @@ pub(super) async fn explain(store: &Store, event: Event, spec: &JobSpec) -> Even
     Event::Refused(node, refusal, reason)
 }
 
-/// That the last day of a job's study has passed, if it has.
+/// Returns a message if the job's study has expired.
 async fn study_is_over(store: &Store, spec: &JobSpec) -> Option<String> {
     let stored = studies::resolve(&View::whole(store), spec.study.as_ref()?).await.ok()?;
     let study = Study::from_canonical(&stored.text).ok()?;

@@ -1,4 +1,4 @@
-//! Where the long values of a running job lie: unfinished uploads, and the model before and after a round.
+//! Scratch files for a running job's large values: partial uploads, and the model before and after a round.
 
 use std::io;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use tributary_files::ScratchFolder;
 use tributary_secagg::{Blob, Scratch};
 use tributary_store::{PiecewiseValue, Store};
 
-/// What is shorter stays in memory, bytes: rounds of questions and small models touch no further file.
+/// Values below this size in bytes stay in memory, so that queries and small models need no scratch file.
 const LONG: usize = 1 << 20;
 
-/// Beside the database and not in `/tmp`, which may be memory.
+/// Returns the scratch folder. It is beside the database, because `/tmp` may be backed by memory.
 pub(crate) fn folder(store: &Store) -> Arc<ScratchFolder> {
     Arc::new(ScratchFolder::new(store.folder(), |error| {
         tracing::error!(
@@ -21,7 +21,7 @@ pub(crate) fn folder(store: &Store) -> Arc<ScratchFolder> {
     }))
 }
 
-/// For a job.
+/// Creates a job's scratch storage in `folder`.
 pub(super) fn in_folder(folder: Arc<ScratchFolder>) -> Scratch {
     Scratch::new(LONG, move || folder.file())
 }

@@ -1,9 +1,8 @@
-//! What agencies say they take part with when they accept a job.
+//! Source statements, in which agencies declare their dataset when they accept a job.
 //!
-//! Written down in one transaction with the job's next step, which comes before its next round: so that of every
-//! survivor what it said is there, and no round waits for it. What does not hold is left out with a warning. The
-//! acceptance counts all the same, unless the job names a study: whoever verifies such a job wants a word of everybody in
-//! it, and one agency without would spoil the evidence for all.
+//! Statements are stored in the transaction of the job's next step, before its next round. Every survivor's statement
+//! is therefore stored without delaying a round. An invalid statement is dropped with a warning. The acceptance still
+//! counts unless the job names a study: verifying such a job requires a statement from every participant.
 
 use std::collections::BTreeMap;
 
@@ -18,52 +17,52 @@ use tributary_wire::session::{JobAnswer, JobReply, RefusalCode, Signed};
 
 use super::Runner;
 
-/// How often one agency may say something else in a job: it does when its approval or its card changes.
+/// Maximum statements per agency and job. An agency sends a new one when its approval or dataset card changes.
 const MOST: u32 = 100;
 
-/// What the agencies of a job have said.
+/// The source statements of a job's agencies.
 #[derive(Debug, Default)]
 pub(super) struct Sources {
-    /// By agency. Read from the store when the first one speaks: the service may have restarted.
+    /// Each agency's latest statement. Loaded from the store on first use, because the service may have restarted.
     said: Option<BTreeMap<String, Said>>,
-    /// What is written down with the job's next step.
+    /// Statements to store with the job's next step.
     pub(super) new: Vec<StoredSource>,
 }
 
-/// What an agency said last.
+/// An agency's latest source statement.
 #[derive(Debug)]
 struct Said {
-    /// Without the card, which may be long.
+    /// The statement without the dataset card, which may be large.
     source: SignedSource,
-    /// Hash of the card that it names, if that is not here yet.
+    /// Hash of the referenced dataset card, if the card has not arrived.
     awaits: Option<String>,
-    /// How many times it said something else.
+    /// Number of statements that the agency has made.
     times: u32,
 }
 
 impl Runner {
-    /// Keeps what an agency says with its acceptance. Where nobody takes part without, an acceptance that lacks it becomes
-    /// a refusal.
+    /// Records the source statement of an acceptance. If a required statement is missing, turns the acceptance into a
+    /// refusal.
     pub(super) async fn take_source(&mut self, agency: &str, reply: &mut JobReply) {
         if reply.answer != JobAnswer::Accepted {
             return;
         }
         let store = self.context.writer.store.clone();
         if self.sources.said.is_none() {
-            // What cannot be read now is at worst written down twice.
+            // If the read fails, a statement is at worst stored twice.
             self.sources.said = Some(earlier(&store, &self.id).await.unwrap_or_default());
         }
         if let Some(source) = &reply.source
             && let Err(error) = keep(&store, self, agency, source).await
         {
-            // The words may be the agency's own.
+            // The error may quote the agency's text.
             let error = Text::clipped(format!("{error:#}"));
-            tracing::warn!(%agency, job = %self.id, %error, "what it says it takes part with is not kept");
+            tracing::warn!(%agency, job = %self.id, %error, "source statement rejected");
         }
         let is_needed = self.coordinator.manifest().version().is_ok_and(Version::knows_studies);
         let has_said = self.sources.said.as_ref().is_some_and(|said| said.contains_key(agency));
         if is_needed && !has_said {
-            let text = Text::clipped("it has not signed what it takes part with");
+            let text = Text::clipped("it has not signed a source statement");
             reply.answer =
                 JobAnswer::Refused { code: RefusalCode::Unsupported, detail: None, text };
         }
@@ -71,8 +70,8 @@ impl Runner {
 }
 
 impl Sources {
-    /// A card has come. Where its agency had named it before, what it said is written down once more, with the card:
-    /// the next one will take its place in the catalogue.
+    /// Stores a statement again with the dataset card that it awaited, because a later card will replace this one in
+    /// the catalogue.
     pub(super) fn add_card(&mut self, agency: &str, card: &str) {
         let hash = card_digest(card.as_bytes()).to_string();
         let said = self.said.as_mut().and_then(|said| said.get_mut(agency));
@@ -99,13 +98,13 @@ async fn keep(
     ensure!(statement.agency == agency, "it is from {}", statement.agency);
     let said = job.sources.said.get_or_insert_default();
     let last = said.get(agency);
-    // Every session begins with an offer and its answer.
+    // Nodes repeat their statement in every session.
     if last.is_some_and(|last| last.source.statement == source.statement) {
         return Ok(());
     }
     let times = last.map_or(0, |last| last.times) + 1;
-    ensure!(times <= MOST, "it has said {MOST} other things in this job already");
-    // One that cannot be read now is looked for again when it is needed.
+    ensure!(times <= MOST, "the agency has already made {MOST} source statements in this job");
+    // A card that cannot be read now is looked up again when it is needed.
     let card = card(store, &statement).await.unwrap_or_default();
     let awaits = statement.card.filter(|_| card.is_none());
     let new = stored(agency, &SignedSource { card, ..source.clone() })?;
@@ -115,11 +114,11 @@ async fn keep(
 }
 
 fn stored(agency: &str, source: &SignedSource) -> anyhow::Result<StoredSource> {
-    let text = canonical_json(source).context("writing it down")?;
+    let text = canonical_json(source).context("serialising the source statement")?;
     Ok(StoredSource { agency: agency.to_owned(), text })
 }
 
-/// What agencies said before the service restarted.
+/// Loads the statements stored before the service restarted.
 async fn earlier(store: &Store, job: &str) -> anyhow::Result<BTreeMap<String, Said>> {
     let mut said: BTreeMap<String, Said> = BTreeMap::new();
     for stored in store.sources(job).await? {

@@ -1,5 +1,4 @@
-//! Writing the state while rounds run. A store that takes nothing is waited for: whoever has to write stands still, and goes
-//! on by itself.
+//! Writes state while rounds run. If the store is temporarily unavailable, a write waits and retries until it recovers.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError};
@@ -17,10 +16,10 @@ use super::scratch::{self, StoredBlob};
 use crate::blocking;
 use crate::metrics::Metrics;
 
-/// Until a store is tried again.
+/// Delay before a failed write is retried.
 const AGAIN: Duration = Duration::from_secs(2);
 
-/// Until it is said again what is wrong with it.
+/// Interval between log messages about an unavailable store.
 const SAY_AGAIN: Duration = Duration::from_secs(60);
 
 /// Writes for the hub, or for one job.
@@ -32,11 +31,11 @@ pub(crate) struct Writer {
     pub(crate) scratch_folder: Arc<ScratchFolder>,
     /// True once the service is to stop.
     pub(crate) stop: watch::Receiver<bool>,
-    /// The term in which this process has the job, where there are several.
+    /// This process's ownership term for the job, in a cluster.
     term: Option<i64>,
-    /// How many wait for the store.
+    /// The writes that wait for the store.
     stalled: Arc<Stalls>,
-    /// SQLite has one writer, and lets the others sleep and try again: here they stand in line.
+    /// Queues writers in order. SQLite allows one writer and would make the others sleep and poll.
     line: Arc<Mutex<()>>,
 }
 
@@ -54,7 +53,7 @@ impl Stalls {
     }
 }
 
-/// Counts among those who wait for as long as it lives.
+/// Guard that counts one stalled write until it is dropped.
 struct Stalled<'a>(&'a Stalls);
 
 impl Drop for Stalled<'_> {
@@ -72,7 +71,7 @@ impl Writer {
         Self { store, identity, metrics, scratch_folder, stop, term: None, stalled, line }
     }
 
-    /// For the steps of a job in this term.
+    /// Returns a writer whose commits require this ownership term.
     pub(crate) fn in_term(self, term: Option<i64>) -> Self {
         Self { term, ..self }
     }
@@ -95,13 +94,13 @@ impl Writer {
         self.store.commit(job, &Commit { term: self.term, ..commit }).await
     }
 
-    /// Appends to the aggregator's own record, in the same way.
+    /// Appends an event to the audit log, retrying temporary errors.
     pub(crate) async fn note(&self, act: Act) -> Result<(), StoreError> {
         let actor = Actor::new(self.identity.clone(), SERVICE);
         self.insist(|| actor.note(&self.store, act.clone())).await
     }
 
-    /// Ends a job that cannot be, in the same way.
+    /// Marks a job as failed, retrying temporary errors.
     pub(crate) async fn fail(&self, id: &str, reason: String) -> Result<(), StoreError> {
         tracing::error!(job = %id, %reason, "job failed");
         let state = Some((JobState::Failed, reason.clone()));
@@ -110,7 +109,7 @@ impl Writer {
         self.note(Act::JobEnded { job: id.to_owned(), complete: false, reason }).await
     }
 
-    /// Whether somebody waits for the store.
+    /// Returns whether any write is waiting for the store.
     pub(crate) fn is_stalled(&self) -> bool {
         self.stalled.count.load(Ordering::Relaxed) > 0
     }
@@ -139,11 +138,11 @@ impl Writer {
             if matches!(error, StoreError::Objects { .. }) {
                 *self.stalled.refused() = Some(error.to_string());
             }
-            // They may hold the room that is missing.
+            // Idle scratch files may hold the disk space that the write needs.
             blocking(|| self.scratch_folder.close_idle());
             self.metrics.disk(Some(&error.to_string()));
             if said.is_none_or(|at| at.elapsed() >= SAY_AGAIN) {
-                tracing::error!("{error}. All jobs pause until then, and go on by themselves");
+                tracing::error!("{error}. All jobs pause until then, and resume automatically");
                 said = Some(Instant::now());
             }
             tokio::select! {
@@ -154,7 +153,7 @@ impl Writer {
     }
 }
 
-/// Returns when the service is to stop.
+/// Waits until shutdown is requested.
 pub(crate) async fn asked(mut stop: watch::Receiver<bool>) {
     // An error means that the sender is gone, which is as good as a signal.
     let _ = stop.wait_for(|stop| *stop).await;

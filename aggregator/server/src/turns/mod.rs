@@ -1,46 +1,47 @@
-//! Whose turn it is. A node computes for one job at a time, so of jobs with a common agency only one runs attempts; all others
-//! run side by side.
+//! Time-slices jobs that share an agency. A node computes for one job at a time, so only the job that has the *turn*
+//! runs attempts. Jobs without a common agency run concurrently.
 //!
-//! A question waits for one attempt of each training job at most. Questions in a row get as long as such an attempt took, and
-//! training jobs share the time about evenly. Must not know: sessions, tasks and clocks. Times are milliseconds.
+//! A query waits for at most one attempt of each training job. Consecutive queries get as much time as that attempt
+//! took, and training jobs share time about evenly. This module is independent of sessions, tasks and clocks. Times are
+//! in milliseconds.
 
 use std::collections::{HashMap, HashSet};
 
 use tributary_coordinator::{Standing, Timeouts};
 
-/// A question that has not ended after the time of so many steps lets training go on.
+/// Number of step timeouts after which an unfinished query yields to training.
 const STEPS: u64 = 4;
 
-/// While another question is there, an agency that says nothing has the time of a step, divided by this.
+/// While another query waits, an unresponsive agency gets the step timeout divided by this.
 const PART: u64 = 4;
 
-/// For how long training stands still at most, unless an attempt of a question has yet to end.
+/// Returns the maximum time for which queries pause training, apart from finishing a running attempt.
 pub(crate) fn longest(timeouts: Timeouts) -> u64 {
     timeouts.step.saturating_mul(STEPS)
 }
 
-/// A job that has begun, or would.
+/// A job that is running or ready to start.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Party<'a> {
     pub(crate) id: &'a str,
     pub(crate) agencies: &'a [String],
     pub(crate) is_question: bool,
-    /// `None` until it has carried out its last step.
+    /// The job's state; `None` until it has applied the last decision.
     pub(crate) standing: Option<Standing>,
-    /// Whether no keys are agreed on yet.
+    /// Whether the job is still in the offer phase, before key agreement.
     pub(crate) is_offered: bool,
     /// How long its newest attempt took.
     pub(crate) last_attempt: u64,
 }
 
-/// What is decided about a job.
+/// A scheduling decision for one job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// It has the turn.
+    /// The job gets the turn.
     GoOn,
-    /// Its turn ends with the running attempt.
+    /// The job's turn ends after the running attempt.
     Hold,
-    /// It would go on, and waits for this reason.
+    /// The job is ready, but waits for this reason.
     Waits(String),
 }
 
@@ -54,15 +55,15 @@ enum Turn {
 #[derive(Debug, Clone, Copy)]
 struct Place {
     turn: Turn,
-    /// When it got the turn, or lost it.
+    /// When the job gained or lost the turn.
     since: u64,
-    /// The same as a count, which tells apart what happens in one millisecond.
+    /// Sequence number of that change, which orders changes within one millisecond.
     order: u64,
-    /// Whether a question has gone first while it waited.
+    /// Whether a query has overtaken the job while it waited.
     is_passed_over: bool,
 }
 
-/// Who has a turn, and since when the others wait.
+/// The scheduler's state: which jobs have a turn, and since when the others wait.
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
     places: HashMap<String, Place>,
@@ -70,7 +71,7 @@ pub(crate) struct Turns {
 }
 
 impl Turns {
-    /// The steps that are due now, by job. Questions among `parties` are in the order in which they are to be answered.
+    /// Returns the decisions that are due, by job. Queries in `parties` must be in priority order.
     pub(crate) fn decide(
         &mut self,
         now: u64,
@@ -84,7 +85,7 @@ impl Turns {
             let known = known.filter(|place| place.turn != Turn::Ends || !rests);
             all.push((party, known.unwrap_or_else(|| self.place(Turn::Waits, now))));
         }
-        // By agency: who has its turn or is next, and the question that it has keys of.
+        // For each agency: the job that has or is next for its turn, and the query whose keys it holds.
         let (mut taken, mut answers) = (HashMap::new(), HashMap::new());
         for (i, (party, place)) in all.iter().enumerate() {
             let agencies = || party.agencies.iter().map(move |agency| (agency, i));
@@ -110,7 +111,7 @@ impl Turns {
                 continue;
             }
             let before = others(&taken);
-            // Nobody behind it takes an agency meanwhile: it would never have all of them at once.
+            // Reserve the agencies against later jobs; otherwise this job could starve.
             for agency in party.agencies {
                 taken.entry(agency).or_insert(i);
             }
@@ -143,7 +144,7 @@ impl Turns {
     }
 }
 
-/// Those that would go on at once, the next one first.
+/// Returns the indices of the ready jobs, in priority order.
 fn in_line(all: &[(&Party, Place)], now: u64, longest: u64) -> Vec<usize> {
     let rank = |(i, (party, place)): (usize, &(&Party, Place))| {
         let is_due = place.is_passed_over && now >= place.since + party.last_attempt.min(longest);
@@ -158,7 +159,7 @@ fn in_line(all: &[(&Party, Place)], now: u64, longest: u64) -> Vec<usize> {
     line.into_iter().map(|(_, i)| i).collect()
 }
 
-/// Whether a job that has had the turn for so long gives it up for another.
+/// Returns whether `job`, which has held the turn for `held_for`, yields it to the job `to`.
 fn gives_way(job: &Party, to: &Party, held_for: u64, timeouts: Timeouts) -> bool {
     let Some(standing) = job.standing else { return false };
     match (job.is_question, standing) {
@@ -189,7 +190,7 @@ fn pass_over(all: &mut [(&Party, Place)], question: &Party) {
 fn why(job: &Party, other: &Party) -> String {
     match (job.is_question, other.is_question) {
         (_, false) => format!("it begins after the running attempt of job {}", other.id),
-        (false, true) => format!("question {} is answered first", other.id),
+        (false, true) => format!("query {} is answered first", other.id),
         (true, true) => format!("job {} runs first", other.id),
     }
 }

@@ -1,10 +1,10 @@
-//! Jobs that do nothing but take time, under the turns that they are given.
+//! Tests of the scheduler with simulated jobs that only consume time.
 
 use super::*;
 
 const TIMEOUTS: Timeouts = Timeouts { gather: 1000, step: 1000, train: 1000, rejoin: 1000 };
 
-/// A job whose attempts all take the same time. A question has one.
+/// A job whose attempts all take the same time. A query has one.
 #[derive(Debug, Default)]
 struct Toy {
     id: String,
@@ -13,11 +13,11 @@ struct Toy {
     has_turn: bool,
     /// When the running attempt ends.
     until: Option<u64>,
-    /// When each of them began.
+    /// The start time of each attempt.
     began: Vec<u64>,
 }
 
-/// Agencies are letters; the names of questions begin with `q`.
+/// Agencies are letters; the names of queries begin with `q`.
 fn toy(id: &str, agencies: &str, attempt: u64) -> Toy {
     let agencies = agencies.chars().map(String::from).collect();
     Toy { id: id.to_owned(), agencies, attempt, ..Toy::default() }
@@ -44,7 +44,7 @@ impl Toy {
     }
 }
 
-/// Lets so many milliseconds pass. No agency is ever in two attempts.
+/// Simulates `time` milliseconds, checking that no agency is ever in two attempts.
 fn play(mut toys: Vec<Toy>, time: u64) -> Vec<Vec<u64>> {
     let mut turns = Turns::default();
     for now in 0..time {
@@ -96,7 +96,7 @@ fn questions_in_a_row_get_as_long_as_an_attempt_and_one_always_has_its_turn() {
     let first = |began: &[Vec<u64>]| began.iter().map(|at| at[0]).collect::<Vec<_>>();
     let began = play(questions(10).chain([toy("job", "ab", 30)]).collect(), 200);
     assert_eq!(first(&began[..7]), [0, 40, 50, 60, 100, 110, 120]);
-    // Slow questions beside two jobs of short rounds.
+    // Slow queries alongside two jobs with short rounds.
     let began = play(questions(50).chain([toy("1", "a", 3), toy("2", "a", 3)]).collect(), 200);
     assert_eq!(first(&began[..3]), [0, 56, 112]);
 }

@@ -13,7 +13,7 @@ const PLOT_TOP: f64 = 62.0;
 /// The least distance between two ticks' labels.
 const TICK_GAP: f64 = 14.0;
 
-/// What a forest plot shows.
+/// The contents of a forest plot.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Forest {
     /// The heading.

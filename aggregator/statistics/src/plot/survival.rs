@@ -18,7 +18,7 @@ const MAX_BANDS: usize = 6;
 /// Points that are closer than this along the time axis are drawn as one.
 const MIN_POINT_DISTANCE: f64 = 0.5;
 
-/// What a plot of survival curves shows.
+/// The contents of a survival plot.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SurvivalPlot {
     /// The heading.

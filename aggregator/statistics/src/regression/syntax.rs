@@ -1,4 +1,4 @@
-//! Parses a formula into a syntax tree, with R's operators and their precedence. It knows no columns.
+//! Parses a formula into a syntax tree, with R's operators and their precedence. Columns are not resolved here.
 
 use anyhow::{Error, Result, anyhow, ensure};
 

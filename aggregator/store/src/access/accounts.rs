@@ -1,23 +1,23 @@
-//! People whom the organisation's provider vouches for: each is an issuer and a subject, and has one name in all roles.
+//! Single sign-on accounts. Each is identified by an issuer and a subject, and has the same name in all roles.
 //!
-//! Must not know: how a provider is asked, and which group gives which role.
+//! This module is independent of the sign-in protocol and of the mapping from groups to roles.
 
 use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{Transaction, each, query, query_as, query_scalar};
 
-/// Somebody who has signed in by the organisation's provider.
+/// A user who has signed in through the identity provider.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Account {
     /// The name after the role, as `ada-3f9c2a71` in `researcher/ada-3f9c2a71`. It never changes.
     pub name: String,
     /// The provider.
     pub issuer: String,
-    /// Who it is there.
+    /// The user's identifier at the provider.
     pub subject: String,
-    /// What the provider called them last.
+    /// The display name at the last sign-in.
     pub shown: String,
-    /// When that was, Unix seconds.
+    /// Time of the last sign-in, in Unix seconds.
     pub signed_in_at: i64,
     /// The email address that the provider had verified then, in lower case; empty without one.
     pub email: String,
@@ -25,14 +25,14 @@ pub struct Account {
     pub group_roles: Vec<String>,
 }
 
-/// What a provider has just said about somebody, and what follows from it.
+/// The identity provider's claims about a user, and the roles derived from them.
 #[derive(Debug, Clone, Copy)]
 pub struct Vouched<'a> {
     /// The provider.
     pub issuer: &'a str,
-    /// Who it is there.
+    /// The user's identifier at the provider.
     pub subject: &'a str,
-    /// What it calls them.
+    /// The user's display name.
     pub shown: &'a str,
     /// Their verified email address in lower case, or an empty text.
     pub email: &'a str,
@@ -42,13 +42,13 @@ pub struct Vouched<'a> {
     pub group_roles: Option<&'a [&'a str]>,
     /// The roles that they hold, by a group or in person. Access in any other ends.
     pub roles: &'a [&'a str],
-    /// The role in which they come in now, if any.
+    /// The role in which the user is signing in, if any.
     pub enters_as: Option<&'a str>,
-    /// Names for somebody new: the first that nobody has, or had, in any role.
+    /// Candidate names for a new account. The first that was never used in any role is chosen.
     pub names: &'a [String],
 }
 
-/// What the store knows of somebody after a sign-in.
+/// An account's status after a sign-in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Standing {
     /// Their name.
@@ -60,7 +60,8 @@ pub struct Standing {
 }
 
 impl Store {
-    /// Takes over what a provider says. `None` for somebody new who does not come in: nothing is kept of them.
+    /// Updates an account from the provider's claims. Returns `None` and stores nothing for a new user who is not
+    /// admitted.
     pub async fn vouch(
         &self,
         said: &Vouched<'_>,
@@ -105,7 +106,8 @@ impl Store {
         Ok(delete.bind(in_any_role(&name)).bind(until).execute(&self.pool).await?.rows_affected())
     }
 
-    /// Whether it is news that an account was refused for a reason: not if that was said after `since`. Unix seconds.
+    /// Records a sign-in refusal, and returns false if the same reason was already recorded after `since`. Times are
+    /// Unix seconds.
     pub async fn is_new_refusal(
         &self,
         (account, reason): (&str, &str),
@@ -132,13 +134,13 @@ impl Store {
         Ok(groups)
     }
 
-    /// Whether a member has the name of somebody who signs in by the provider, in whichever role.
+    /// Returns whether a member's name belongs to a single sign-on account, in any role.
     pub async fn has_account(&self, member: &str) -> Result<bool, StoreError> {
         let select = query("SELECT name FROM account WHERE name = $1").bind(name_of(member));
         Ok(select.fetch_optional(&self.pool).await?.is_some())
     }
 
-    /// Everybody who has signed in by a provider.
+    /// Returns all single sign-on accounts.
     pub async fn accounts(&self) -> Result<Vec<Account>, StoreError> {
         let select =
             "SELECT name, issuer, subject, shown, signed_in_at, email, group_roles FROM account
@@ -165,8 +167,7 @@ impl Store {
         select.fetch_all(&self.pool).await
     }
 
-    /// Lets somebody with an account sign in again who was revoked; returns whether they were. Nothing from before holds
-    /// again.
+    /// Readmits a revoked account and returns whether it was revoked. Earlier credentials stay invalid.
     pub async fn admit(&self, member: &str, now: i64) -> Result<bool, StoreError> {
         if !self.has_account(member).await? {
             return Ok(false);
@@ -195,12 +196,12 @@ pub(crate) fn name_of(member: &str) -> &str {
     member.split_once('/').map_or("", |(_, name)| name)
 }
 
-/// For `LIKE`: names have neither `%` nor `_`.
+/// Returns a `LIKE` pattern for a name in any role. Names contain neither `%` nor `_`.
 fn in_any_role(name: &str) -> String {
     format!("%/{name}")
 }
 
-/// The name of somebody's account, which is brought up to date, or made for one who comes in.
+/// Updates a user's account, or creates one if the user is admitted, and returns its name.
 async fn account(
     tx: &mut Transaction,
     said: &Vouched<'_>,

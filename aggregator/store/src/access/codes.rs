@@ -1,6 +1,7 @@
-//! Commands that wait for somebody to type their code at the portal: from the code to the certificate, each step once.
+//! Device codes for command-line sign-in. A command waits until the user enters its code at the portal, and each step
+//! from code to certificate succeeds only once.
 //!
-//! Must not know: secrets, codes and tokens other than by their hashes.
+//! Secrets, codes and tokens are stored only as hashes.
 
 use crate::Store;
 use crate::access::accounts::name_of;
@@ -14,54 +15,53 @@ pub const MAX_WRONG: i64 = 5;
 /// How long wrong codes count, from the first.
 pub const WRONG_SECONDS: i64 = 600;
 
-/// A command that waits.
+/// A command that waits for its code to be approved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WaitingCommand {
-    /// Where it says that it runs.
+    /// The machine name that the command reports.
     pub machine: String,
     /// When it began, Unix seconds.
     pub begun_at: i64,
 }
 
-/// What somebody does with a code.
+/// A user's action on a code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CodeUse {
-    /// Sees whose it is.
+    /// Shows the command that the code belongs to.
     Look,
     /// Lets the command have a certificate in their name.
     Allow {
-        /// When that ends, Unix seconds.
+        /// The certificate's expiry time, in Unix seconds.
         ends_at: i64,
     },
-    /// Turns it away.
+    /// Denies the request.
     Deny,
 }
 
-/// Why a code is of no use.
+/// The reason why a code is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CodeRefusal {
-    /// No command waits with it.
+    /// No command is waiting for this code.
     Unknown,
-    /// The person has typed too many wrong ones; this one was not looked at.
+    /// The user has entered too many wrong codes, so this one was not checked.
     TooMany,
 }
 
-/// What a command hears that asks for its answer.
+/// The status returned to a polling command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CodeAnswer {
-    /// Nobody has decided.
+    /// No user has decided yet.
     Waiting,
     /// This member has allowed it.
     Allowed(String),
-    /// Somebody has turned it away.
+    /// A user denied the request.
     Denied,
-    /// It has expired, has had its token, or never was.
+    /// The code is expired, already redeemed or unknown.
     Over,
 }
 
 impl Store {
-    /// Remembers a command until `expires_at`; those that are over when it begins are forgotten. `false` if another one has
-    /// the code.
+    /// Stores a command's code until `expires_at`, and deletes expired codes. Returns `false` if the code is taken.
     pub async fn put_code(
         &self,
         secret_hash: &[u8; 32],
@@ -81,7 +81,7 @@ impl Store {
         Ok(done.rows_affected() == 1)
     }
 
-    /// A member with an account has typed a code. Wrong ones count against the person, in all roles and sessions.
+    /// Applies an account holder's action to a code. Wrong codes count against the user across all roles and sessions.
     pub async fn use_code(
         &self,
         code_hash: &[u8; 32],
@@ -112,7 +112,7 @@ impl Store {
         Ok(found.ok_or(CodeRefusal::Unknown))
     }
 
-    /// How things stand for a command. Writes nothing: strangers may ask.
+    /// Returns a command's status. Writes nothing, because callers are unauthenticated.
     pub async fn code_answer(
         &self,
         secret_hash: &[u8; 32],
@@ -144,7 +144,7 @@ impl Store {
         Ok(done.rows_affected() == 1)
     }
 
-    /// When the certificate has to end that such a token is for, Unix seconds; `None` for any other token.
+    /// Returns the certificate expiry (Unix seconds) that a code's token allows, or `None` for any other token.
     pub async fn code_token_allows(
         &self,
         token_hash: &[u8; 32],
@@ -155,8 +155,8 @@ impl Store {
         select.fetch_optional(&self.pool).await
     }
 
-    /// Uses such a token up and remembers its certificate; exactly one caller wins. The person's other certificates and
-    /// sessions stay, unlike at [`Store::enrol`]: the provider has said that it is the same person.
+    /// Consumes a code's token and stores its certificate; exactly one caller succeeds. Unlike [`Store::enrol`], this
+    /// keeps the user's other certificates and sessions, because the provider has confirmed their identity.
     pub async fn enrol_by_code(
         &self,
         token_hash: &[u8; 32],
@@ -178,7 +178,8 @@ impl Store {
     }
 }
 
-/// Counts a try as wrong before it is looked at, so that many at once get no further; `false` if there were too many.
+/// Counts an attempt as wrong before checking it, so that concurrent attempts cannot exceed the limit. Returns `false`
+/// at the limit.
 async fn count_try(tx: &mut Transaction, name: &str, now: i64) -> Result<bool, StoreError> {
     let anew = "UPDATE account SET wrong_codes = 0, wrong_since = $1
          WHERE name = $2 AND (wrong_codes = 0 OR wrong_since <= $3)";

@@ -1,6 +1,6 @@
 //! Full names, organisations and email addresses of people, each with the party that asserts them.
 //!
-//! Must not know: who is shown them.
+//! This module is independent of access control.
 
 use super::accounts::name_of;
 use crate::Store;
@@ -10,7 +10,7 @@ use crate::sql::{each, query, query_scalar};
 /// The `source` of what an operator has entered. It is stored: never reword it.
 pub const OPERATOR: &str = "operator";
 
-/// What one party says about a person. Fields that it does not know are empty.
+/// One party's description of a person. Unknown fields are empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PersonDetails {
     /// A member or `local` if the source is [`OPERATOR`]; otherwise the name of an account, which covers all its roles.
@@ -48,7 +48,7 @@ impl Store {
         upsert.bind(organisation).bind(email).execute(&self.pool).await.map(drop)
     }
 
-    /// What is known about a member, as in `researcher/ada`, or about `local`.
+    /// Returns the details of a member, such as `researcher/ada`, or of `local`.
     pub async fn details_of(&self, member: &str) -> Result<Vec<PersonDetails>, StoreError> {
         let select = "SELECT subject, source, full_name, organisation, email FROM person_details
              WHERE subject = $1 OR subject = $2 ORDER BY source";
@@ -58,14 +58,14 @@ impl Store {
         Ok(details)
     }
 
-    /// What is known about all people.
+    /// Returns the details of all people.
     pub async fn all_details(&self) -> Result<Vec<PersonDetails>, StoreError> {
         let select = "SELECT subject, source, full_name, organisation, email FROM person_details
              ORDER BY source, subject";
         each(&query(select).fetch_all(&self.pool).await?, from_row)
     }
 
-    /// Who has submitted a job; `None` if there is no such job.
+    /// Returns a job's submitter; `None` if there is no such job.
     pub async fn job_submitter(&self, job: &str) -> Result<Option<String>, StoreError> {
         let select = query_scalar("SELECT submitter FROM job WHERE id = $1");
         select.bind(job).fetch_optional(&self.pool).await

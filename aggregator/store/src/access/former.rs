@@ -1,26 +1,26 @@
-//! What people leave behind whose access ends. It is kept under a name that no member can have, so whoever gets their name
-//! later has no part in it, wherever somebody is asked who has submitted something.
+//! The jobs and studies of revoked members. They are reassigned to a name that no member can have, so that a later
+//! holder of the original name does not own them.
 //!
-//! Must not know: what a job or a study is about.
+//! Jobs and studies are opaque to this module.
 
 use time::OffsetDateTime;
 
 use crate::model::{JobState, StoreError};
 use crate::sql::{Transaction, array, each, query};
 
-/// What follows the name of a revoked member in stored rows. It is part of the stored format: never reword it.
+/// The suffix after the name of a revoked member in stored rows. It is part of the stored format: never reword it.
 const REVOKED_MARK: &str = " (revoked ";
 
-/// What somebody has left behind.
+/// The jobs and studies that were open when a member was revoked.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Left {
-    /// The jobs that were not over, oldest first: with where each stood.
+    /// The unfinished jobs and their states, oldest first.
     pub jobs: Vec<(String, JobState)>,
-    /// The studies that were not over by then, by their hashes. They are now.
+    /// Hashes of the studies that the revocation ended.
     pub studies: Vec<[u8; 32]>,
 }
 
-/// Takes everything from a member's name, and ends studies. Jobs that are not over end, too, if `end_jobs` gives their
+/// Detaches all data from a member's name and ends their studies. Also ends their unfinished jobs if `end_jobs` gives a
 /// reason and its code.
 pub(crate) async fn leave(
     tx: &mut Transaction,
@@ -28,7 +28,7 @@ pub(crate) async fn leave(
     end_jobs: Option<(&str, &str)>,
     now: i64,
 ) -> Result<Left, StoreError> {
-    // Steps of these jobs wait from here on: on a server they take no other lock than that of their row.
+    // Lock the job rows to block concurrent steps, which take no other lock on PostgreSQL.
     let lock =
         "UPDATE job SET state = state WHERE submitter = $1 AND state IN ('waiting', 'training')";
     query(lock).bind(member).execute(&mut *tx).await?;
@@ -69,7 +69,7 @@ pub(crate) async fn leave(
     Ok(Left { jobs, studies })
 }
 
-/// The member whose name something is kept under, also if their access has ended since.
+/// Returns the member name of a submitter, without the revocation suffix.
 #[must_use]
 pub fn member_of(submitter: &str) -> &str {
     submitter.split_once(REVOKED_MARK).map_or(submitter, |(member, _)| member)

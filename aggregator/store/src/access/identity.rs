@@ -1,6 +1,6 @@
-//! The rows about who may connect: certificates, what members trust, and who is refused.
+//! Certificates, the authorities that members trust, and revocations.
 //!
-//! A certificate is known by its key: one key, one certificate, so that revoking either is the same.
+//! A certificate is identified by its key, so revoking either revokes both.
 
 use crate::Store;
 use crate::model::{
@@ -14,7 +14,7 @@ const INSERT: &str = "INSERT INTO certificate
      ON CONFLICT (key) DO NOTHING";
 
 impl Store {
-    /// Remembers a certificate of an agency's own authority when it is seen first.
+    /// Stores a certificate from an agency's own authority when it is first presented.
     pub async fn seen(&self, certificate: &NewCertificate, now: i64) -> Result<(), StoreError> {
         insert(certificate, now).execute(&self.pool).await?;
         Ok(())
@@ -37,7 +37,7 @@ impl Store {
         rows.iter().map(certificate_of_row).collect()
     }
 
-    /// Remembers which authorities a member says it trusts.
+    /// Stores the authorities that a member reports trusting.
     pub async fn trusts(
         &self,
         member: &str,
@@ -57,7 +57,7 @@ impl Store {
         Ok(())
     }
 
-    /// What each member said last that it trusts.
+    /// Returns each member's last reported trusted authorities.
     pub async fn trusting(&self) -> Result<Vec<TrustedAuthorities>, StoreError> {
         let rows = query("SELECT member, authorities, said_at FROM trusting ORDER BY member")
             .fetch_all(&self.pool)
@@ -77,7 +77,7 @@ impl Store {
         })
     }
 
-    /// What is refused at `now`.
+    /// Returns the revocations in force at `now`.
     pub async fn refused(&self, now: i64) -> Result<RevokedIdentities, StoreError> {
         let mut tx = self.pool.begin_reading().await?;
         let mut refused = RevokedIdentities::default();

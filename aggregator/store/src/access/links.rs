@@ -1,14 +1,14 @@
-//! One-time links into the portal, by the hashes of their secrets, and the people who come by them alone.
+//! One-time portal sign-in links, and users who sign in only through them.
 //!
-//! Must not know: the secrets.
+//! Secrets are stored only as hashes.
 
 use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{query, query_as};
 
 impl Store {
-    /// Knows a person who has no certificate, so that they can be revoked; lets one in again who was. Others stay as they
-    /// are.
+    /// Registers a user without a certificate, so that they can be revoked, or readmits a revoked one. Active users are
+    /// unchanged.
     pub async fn let_in(&self, member: &str, now: i64) -> Result<(), StoreError> {
         let insert = "INSERT INTO person (member, enrolled_at) VALUES ($1, $2)
              ON CONFLICT (member) DO UPDATE SET enrolled_at = excluded.enrolled_at, revoked_at = NULL
@@ -17,7 +17,7 @@ impl Store {
         Ok(())
     }
 
-    /// Remembers a link for a member; those that are over at `now` are forgotten.
+    /// Stores a member's link, and deletes links that have expired at `now`.
     pub async fn put_link(
         &self,
         secret_hash: &[u8; 32],
@@ -37,7 +37,7 @@ impl Store {
         tx.commit().await
     }
 
-    /// Uses a link up: whose it is, if there is one and it is not over at `now`. Exactly one caller wins.
+    /// Consumes a link and returns its member, unless it is unknown or expired at `now`. Exactly one caller succeeds.
     pub async fn take_link(
         &self,
         secret_hash: &[u8; 32],

@@ -1,4 +1,4 @@
-//! Members in and out: tokens, enrolment, renewal and revocation, each under the write lock.
+//! The member lifecycle: tokens, enrolment, renewal and revocation, each under the write lock.
 
 use crate::Store;
 use crate::access::former::{self, Left};
@@ -7,7 +7,7 @@ use crate::model::{Agency, CertificateRefusal, NewCertificate, StoreError, Token
 use crate::sql::{Transaction, array, each, query, query_as};
 
 impl Store {
-    /// Remembers a one-time token for a member by the hash of its secret.
+    /// Stores a one-time token for a member by the hash of its secret.
     pub async fn put_token(
         &self,
         secret_hash: &[u8; 32],
@@ -31,9 +31,8 @@ impl Store {
         })
     }
 
-    /// Uses a token up and enrols its member: an agency with a signing key, a person without;
-    /// exactly one caller wins. Who enrols again with a fresh token is let in again with the new
-    /// keys, and every certificate from before is refused for good.
+    /// Consumes a token and enrols its member: an agency with a signing key, or a user without one. Exactly one caller
+    /// succeeds. Enrolling again with a new token replaces the keys and permanently revokes all earlier certificates.
     pub async fn enrol(
         &self,
         secret_hash: &[u8; 32],
@@ -65,7 +64,7 @@ impl Store {
                 return Ok(Err(TokenRefusal::KeyTaken));
             }
         }
-        // Whoever has one of them may have been somebody else.
+        // Earlier credentials may belong to a different person.
         end_credentials(&mut tx, &member, now).await?;
         if identity::insert(certificate, now).execute(&mut tx).await?.rows_affected() == 0 {
             return Ok(Err(TokenRefusal::KeyUsed));
@@ -87,7 +86,7 @@ impl Store {
                 .bind(now)
                 .execute(&mut tx)
                 .await?;
-                // Cards are signed with the key of before; the node says at once what it has on offer.
+                // Stored cards are signed with the old key. The node advertises its datasets again when it connects.
                 query("DELETE FROM offer WHERE agency = $1").bind(&member).execute(&mut tx).await?;
             }
             None => {
@@ -106,7 +105,7 @@ impl Store {
         Ok(Ok(member))
     }
 
-    /// Remembers a certificate that was renewed from another, before it is handed out.
+    /// Stores a renewed certificate before it is returned to the member.
     pub async fn renewed(
         &self,
         certificate: &NewCertificate,
@@ -132,9 +131,9 @@ impl Store {
         })
     }
 
-    /// Revokes a member with every certificate and unused token; `None` if there is neither a member of that name nor
-    /// such a token for one. What a person has submitted belongs to nobody from then on: see [`crate::access::former`]. Their jobs that
-    /// are not over end, if `end_jobs` says why, else they go on.
+    /// Revokes a member with all certificates and unused tokens. Returns `None` if neither the member nor such a token
+    /// exists. A user's submissions lose their owner: see [`crate::access::former`]. Unfinished jobs end only if
+    /// `end_jobs` gives a reason.
     pub async fn revoke(
         &self,
         member: &str,
@@ -151,7 +150,7 @@ impl Store {
             found += done.rows_affected();
         }
         end_credentials(&mut tx, member, now).await?;
-        // A token from before would let the member, or whoever has found it, back in.
+        // An unused token would let its holder enrol again.
         let void = query("DELETE FROM token WHERE agency = $1 AND used_at IS NULL")
             .bind(member)
             .execute(&mut tx)
@@ -162,11 +161,11 @@ impl Store {
         Ok((found > 0).then_some(left))
     }
 
-    /// Revokes one certificate and those that were renewed from it, whoever did that; returns how
-    /// many there are, none if the serial number is unknown.
+    /// Revokes a certificate and all certificates renewed from it. Returns their number, which is 0 for an unknown
+    /// serial number.
     pub async fn revoke_certificate(&self, serial: &str, now: i64) -> Result<u64, StoreError> {
         let mut tx = self.pool.begin().await?;
-        // Whoever has the certificate may have made links with it.
+        // The certificate's holder may have created sign-in links with it.
         query(
             "DELETE FROM portal_link
              WHERE member IN (SELECT member FROM certificate WHERE serial = $1)",
@@ -174,7 +173,7 @@ impl Store {
         .bind(serial)
         .execute(&mut tx)
         .await?;
-        // A thief may have renewed: what came of a certificate goes with it.
+        // A stolen certificate may have been renewed, so its descendants are revoked too.
         let done = query(
             "WITH RECURSIVE line (serial, member) AS (
                  SELECT serial, member FROM certificate WHERE serial = $1
@@ -193,7 +192,7 @@ impl Store {
     }
 }
 
-/// Certificates and links that a member has had let nobody in any more, also when the member is let in again.
+/// Permanently invalidates a member's certificates and links, even if the member is readmitted.
 async fn end_credentials(tx: &mut Transaction, member: &str, now: i64) -> Result<(), StoreError> {
     let revoke = "UPDATE certificate SET revoked_at = $1 WHERE member = $2 AND revoked_at IS NULL";
     query(revoke).bind(now).bind(member).execute(&mut *tx).await?;

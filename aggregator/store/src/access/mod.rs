@@ -1,4 +1,4 @@
-//! Who may connect or sign in: members, certificates, accounts and portal sessions.
+//! Authentication data: members, certificates, accounts and portal sessions.
 
 pub mod accounts;
 pub mod codes;

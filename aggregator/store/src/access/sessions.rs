@@ -1,6 +1,6 @@
-//! Sessions at the portal, by the hashes of their cookies: every process on this state knows them.
+//! Portal sessions, shared by all processes that use this database.
 //!
-//! Must not know: the cookies, and who is refused.
+//! Cookies are stored only as hashes. This module does not check revocations.
 
 use crate::Store;
 use crate::model::StoreError;
@@ -9,21 +9,21 @@ use crate::sql::{query, query_as, query_scalar};
 /// Sessions that one member may have at a time. One more ends the oldest.
 pub const MAX_SESSIONS: i64 = 32;
 
-/// Somebody who is signed in at the portal.
+/// A user's portal session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredSession {
     /// Role and name.
     pub member: String,
     /// When it began, Unix seconds.
     pub since: i64,
-    /// From when on it is over.
+    /// Expiry time, in Unix seconds.
     pub ends_at: i64,
     /// Whether it began at the organisation's provider, and not by a link.
     pub is_vouched: bool,
 }
 
 impl Store {
-    /// Remembers a session; those that are over when it begins are forgotten.
+    /// Stores a session and deletes expired ones.
     pub async fn put_session(
         &self,
         secret_hash: &[u8; 32],
@@ -43,7 +43,7 @@ impl Store {
         tx.commit().await
     }
 
-    /// A session that is not over at `now`.
+    /// Returns a session unless it has expired at `now`.
     pub async fn session(
         &self,
         secret_hash: &[u8; 32],
@@ -61,14 +61,14 @@ impl Store {
         }))
     }
 
-    /// Forgets a session.
+    /// Deletes a session.
     pub async fn end_session(&self, secret_hash: &[u8; 32]) -> Result<(), StoreError> {
         let delete = query("DELETE FROM portal_session WHERE secret = $1");
         delete.bind(secret_hash).execute(&self.pool).await?;
         Ok(())
     }
 
-    /// When the last of a member's certificates ends that are not revoked, Unix seconds.
+    /// Returns the latest expiry of a member's unrevoked certificates, in Unix seconds.
     pub async fn certified_until(&self, member: &str) -> Result<Option<i64>, StoreError> {
         let select = "SELECT ends_at FROM certificate WHERE member = $1 AND revoked_at IS NULL
              ORDER BY ends_at DESC LIMIT 1";

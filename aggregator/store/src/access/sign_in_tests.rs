@@ -10,7 +10,7 @@ use crate::{CertificateRefusal, NewCertificate, Store};
 
 const ADA: &str = "researcher/ada-1";
 
-/// Somebody called Ada signs in, in the first of her roles; each comes from a group of its name.
+/// Signs a user in with the first of `roles`. Each role comes from a group of the same name.
 async fn vouch(store: &Store, who: (&str, &str), roles: &[&str], now: i64) -> Option<Standing> {
     let groups: Vec<String> = roles.iter().map(|role| format!("fl-{role}")).collect();
     let names = ["ada-1", "ada-2", "ada-3", "ada-4"].map(str::to_owned);
@@ -47,7 +47,7 @@ fn certificate(key: u8) -> NewCertificate {
     }
 }
 
-/// A command whose secret, code and token all are `n`, up to its token.
+/// Advances a command whose secret, code and token are all `n` until it has its token.
 async fn fetched(store: &Store, n: u8) {
     let command = WaitingCommand { machine: "desk".into(), begun_at: 10 };
     assert!(store.put_code(&[n; 32], &[n; 32], &command, 600).await.unwrap());
@@ -147,7 +147,7 @@ async fn a_code_and_its_token_work_once_and_for_a_while() {
             async |key, now| store.enrol_by_code(token, &certificate(key), now).await.unwrap();
         assert!(enrol(1, 100).await.is_err() && enrol(1, 99).await.is_ok());
         assert!(enrol(2, 99).await.is_err());
-        // A second machine leaves the first its certificate.
+        // Signing in from a second machine leaves the first one's certificate valid.
         fetched(&store, 7).await;
         store.enrol_by_code(&[7; 32], &certificate(7), 20).await.unwrap().unwrap();
         let refused = store.refused(21).await.unwrap();

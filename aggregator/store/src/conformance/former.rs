@@ -1,4 +1,4 @@
-//! What people leave behind whose access ends.
+//! Conformance checks for the jobs and studies of revoked members.
 
 use super::certificate;
 use crate::access::former::{Left, member_of};
@@ -27,7 +27,7 @@ pub(super) async fn nobody_takes_over_what_others_have_left(store: &Store) {
     assert!(store.put_study(&study(0x61)).await.unwrap());
     let before = store.study_changes().await.unwrap();
 
-    // A day of 1970, and in the same second somebody else gets the name.
+    // The name is revoked and reassigned within the same second.
     let left = store.revoke("researcher/eve", Some(("eve is gone", "gone")), 200).await.unwrap();
     let waited = |id: &str| (id.to_owned(), JobState::Waiting);
     let expected = Left { jobs: vec![waited("eve-2"), waited("eve-3")], studies: vec![[0x61; 32]] };
@@ -54,7 +54,7 @@ pub(super) async fn nobody_takes_over_what_others_have_left(store: &Store) {
     let former = "researcher/eve (revoked 1970-01-01)";
     assert_eq!((kept.submitter.as_str(), kept.ended_at), (former, Some(200)));
 
-    // The next one's job goes on, as whoever revokes her has it.
+    // The next holder's job continues, because this revocation does not end jobs.
     let left = store.revoke("researcher/eve", None, 90_000).await.unwrap().unwrap();
     assert_eq!((left.jobs, left.studies), (vec![waited("eve-5")], vec![]));
     let job = store.job("eve-5").await.unwrap().unwrap();

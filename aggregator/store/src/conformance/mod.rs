@@ -1,4 +1,4 @@
-//! What the store must do on either database.
+//! The conformance suite that the store must pass on SQLite and PostgreSQL.
 
 mod former;
 mod statements;
@@ -19,7 +19,7 @@ async fn both_databases_pass_the_conformance_suite() {
     on_both(async |store| suite(&store).await).await;
 }
 
-/// The same with every value above one byte in pieces.
+/// Runs the suite with large values split into one-byte pieces.
 #[tokio::test]
 async fn values_in_pieces_pass_the_conformance_suite() {
     on_both(async |store| suite(&Store { piece: 1, ..store }).await).await;
@@ -71,7 +71,7 @@ async fn tokens_enrol_once(store: &Store) {
     store.put_token(&[5; 32], "nih", 100).await.unwrap();
     store.put_token(&[6; 32], "doe", 100).await.unwrap();
     assert!(store.revoke("nih", None, 60).await.unwrap().is_some());
-    // Its unused token is void, and only its own: there is still one for an agency that never came.
+    // Only the revoked agency's unused token is void. The token of an agency that never enrolled remains.
     let back = certificate("nih", 0x13, None);
     assert_eq!(enrol(5, 6, &back, 60).await, Err(TokenRefusal::Unknown));
     assert!(store.revoke("doe", None, 60).await.unwrap().is_some());
@@ -95,7 +95,7 @@ async fn certificates_are_renewed_and_revoked_with_what_came_of_them(store: &Sto
     let renewed = async |member: &str, key: u8, from: u8| {
         store.renewed(&certificate(member, key, Some(from)), 80).await.unwrap()
     };
-    // 22 and 23 of 21, 24 of 22.
+    // Certificates 22 and 23 are renewed from 21, and 24 from 22.
     for (key, from) in [(0x22, 0x21), (0x23, 0x21), (0x24, 0x22)] {
         assert_eq!(renewed("nasa", key, from).await, Ok(()));
     }
@@ -107,9 +107,9 @@ async fn certificates_are_renewed_and_revoked_with_what_came_of_them(store: &Sto
     keys.sort_unstable();
     assert_eq!(keys, [[0x11; 32], [0x22; 32], [0x24; 32]]);
     assert_eq!(renewed("nasa", 0x25, 0x24).await, Err(CertificateRefusal::Revoked));
-    // Somebody else's certificate of the same serial number is no ancestor.
+    // Another member's certificate with the same serial number is not an ancestor.
     assert_eq!(renewed("nih", 0x26, 0x22).await, Ok(()));
-    // Nobody fills the table.
+    // The number of valid certificates per member is limited.
     for key in 0x40..0x40 + 13 {
         assert_eq!(renewed("nasa", key, 0x23).await, Ok(()));
     }
@@ -119,7 +119,7 @@ async fn certificates_are_renewed_and_revoked_with_what_came_of_them(store: &Sto
     let of = |key: u8| all.iter().find(|c| c.certificate.key == [key; 32]).unwrap();
     assert_eq!((of(0x24).issued_at, of(0x24).revoked_at), (80, Some(90)));
     assert_eq!(of(0x24).certificate, certificate("nasa", 0x24, Some(0x22)));
-    // One that is seen is remembered once.
+    // An external certificate is stored only once.
     let seen = certificate("nih", 0x70, None);
     store.seen(&seen, 85).await.unwrap();
     store.seen(&seen, 86).await.unwrap();
@@ -216,7 +216,7 @@ async fn jobs_move_in_whole_steps(store: &Store) {
     let without_code = Commit { state: step.state.clone(), ..Commit::default() };
     store.commit("a", &without_code).await.unwrap();
     assert_eq!(code().await, None);
-    // What is over stays over.
+    // A final state never changes.
     let over = |state, why: &str| Commit {
         state: Some((state, why.into())),
         reason_code: Some(why.into()),
@@ -235,7 +235,7 @@ async fn jobs_move_in_whole_steps(store: &Store) {
     assert!(matches!(unknown, Err(StoreError::UnknownJob(_))));
 }
 
-/// Of the jobs before.
+/// Uses the jobs of the earlier checks.
 #[allow(clippy::unwrap_used)]
 async fn large_values_come_in_parts(store: &Store) {
     let (sum, state) = ((2, (0..99).collect::<Vec<u8>>()), vec![8; 33]);
@@ -315,7 +315,7 @@ async fn the_catalogue_has_what_agencies_said_last(store: &Store) {
         store.put_offers("nasa", &[offer("flights", u64::MAX, None)]).await.unwrap(),
         [""; 0]
     );
-    // Only the card that was named is taken.
+    // Only the advertised card is accepted.
     assert!(!store.put_card("nih", "flights", &[2; 32], &card("other")).await.unwrap());
     assert!(!store.put_card("nih", "toys", &[1; 32], &card("other")).await.unwrap());
     assert_eq!(known("flights").await, None);
@@ -339,7 +339,7 @@ async fn the_catalogue_has_what_agencies_said_last(store: &Store) {
     assert!(store.put_card("nih", "flights", &[2; 32], &card("two")).await.unwrap());
     store.put_offers("nih", &[offer("flights", 11, None)]).await.unwrap();
     assert_eq!(seen().await, without);
-    // Whoever is revoked has nothing on offer, and starts over when let in again.
+    // A revoked agency offers no datasets, and has none after enrolling again.
     assert!(store.revoke("nasa", None, 100).await.unwrap().is_some());
     assert_eq!(seen().await, without[1..]);
     store.put_token(&[7; 32], "nasa", 200).await.unwrap();
@@ -369,7 +369,7 @@ async fn studies_keep_the_newest_answer_of_each_agency(store: &Store) {
     }
     assert_eq!(store.study_changes().await.unwrap(), (2, 1));
     assert_eq!(store.studies().await.unwrap()[1].ended_at, Some(5));
-    // One that is open stays.
+    // An open study is not deleted.
     assert!(store.put_study(&study(3)).await.unwrap());
     assert!(store.close_study(&[3; 32], 6).await.unwrap());
     let before = store.study_changes().await.unwrap();
@@ -450,7 +450,7 @@ async fn origins_are_kept_in_order_and_links_are_used_up(store: &Store) {
     assert_eq!(store.take_link(&[4; 32], 41).await.unwrap(), None, "from before he was revoked");
 }
 
-/// Of the jobs before.
+/// Uses the jobs of the earlier checks.
 #[allow(clippy::unwrap_used)]
 async fn the_first_waiver_of_a_job_counts(store: &Store) {
     let waiver = |job: &str, reason: &str| StoredWaiver {

@@ -1,4 +1,4 @@
-//! Every statement in this crate's sources is one that PostgreSQL takes, also those that no other test runs there.
+//! Checks that PostgreSQL accepts every SQL statement in this crate, including those that no other test runs there.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use crate::Store;
 use crate::sql::query;
 use crate::testing::{KEY, database};
 
-/// The texts in quotes that begin as statements do, outside tests. Those that are put together are left out.
+/// Returns the SQL string literals outside tests, except format strings.
 fn statements(folder: &Path) -> Vec<String> {
     let mut all = Vec::new();
     for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
@@ -42,7 +42,7 @@ async fn postgresql_takes_every_statement() {
     for (number, statement) in all.into_iter().enumerate() {
         let prepare = query(format!("PREPARE statement_{number} AS {statement}"));
         let Err(error) = prepare.execute(&store.pool).await else { continue };
-        // The kinds of values come with them, and are not known here.
+        // Parameter types come from the bound values, which this test lacks.
         if !["42P08", "42P18"].iter().any(|code| error.to_string().contains(code)) {
             refused.push((statement, error.to_string()));
         }

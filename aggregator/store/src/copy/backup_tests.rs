@@ -31,7 +31,7 @@ async fn note(store: &Store, number: u64, line: &str) {
     store.append_own(None, |_| Ok((number, line.to_owned()))).await.unwrap();
 }
 
-/// With objects of 16 bytes.
+/// Attaches a folder as the object store, with 16-byte objects.
 async fn with_folder(store: Store, folder: &Path) -> Store {
     Store { piece: 2, ..store }.with_objects(Objects::folder(folder.join("o"))).await.unwrap()
 }

@@ -1,7 +1,7 @@
-//! What a backup holds of each job. An incremental backup compares this with the state to find what is new.
+//! The index of a backup's contents. An incremental backup compares it with the state to find the changes.
 //!
-//! Records only grow and each line holds the hash of the one before, so an equal last line proves an equal beginning. A
-//! sum is written once, together with its line of the record.
+//! Logs are append-only and hash-chained, so an equal last line proves an equal prefix. A sum is written once, together
+//! with its job log entry.
 
 use std::collections::BTreeMap;
 
@@ -18,23 +18,23 @@ use crate::values::objects::name_of;
 /// Bytes of a hash that the index keeps.
 const DIGEST_BYTES: usize = 12;
 
-/// The length of a job's record and the number of its rounds, as expressions on a row of `job`.
+/// The length of a job log and the number of its rounds, as expressions on a row of `job`.
 pub(super) const LENGTHS: &str =
     "(SELECT coalesce(max(sequence), -1) + 1 FROM record WHERE record.job = job.id),
      (SELECT coalesce(max(round), -1) + 1 FROM published_sum WHERE published_sum.job = job.id)";
 
-/// The state as a backup, together with its bases, restores it.
+/// A summary of the state that a backup and its bases restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupIndex {
     /// The migrations that the database had.
     schema: Vec<i64>,
     pub(super) own_record: RecordHead,
     pub(super) jobs: BTreeMap<String, JobIndex>,
-    /// What an incremental backup holds; `None` for a full one.
+    /// The contents of an incremental backup; `None` for a full one.
     pub(super) changes: Option<Changes>,
 }
 
-/// The number of a record's lines, and a digest of the last one.
+/// A log's length and the digest of its last line.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RecordHead(pub(super) u64, String);
 
@@ -54,7 +54,7 @@ pub(super) struct JobIndex {
 /// The rows of an incremental backup. Tables that are not named here are in it whole.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Changes {
-    /// The first line of the aggregator's own record.
+    /// Sequence number of the first included audit log entry.
     first_own_line: u64,
     jobs: BTreeMap<String, JobChange>,
 }
@@ -165,7 +165,7 @@ impl BackupIndex {
 }
 
 impl RecordHead {
-    /// Whether a job's record, or the aggregator's own, begins with the lines that this stands for.
+    /// Returns whether a job log, or the audit log, starts with the entries up to this head.
     async fn begins(&self, job: Option<&str>, tx: &mut Transaction) -> Result<bool, StoreError> {
         let Some(last) = self.0.checked_sub(1) else { return Ok(true) };
         let select = match job {

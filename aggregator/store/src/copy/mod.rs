@@ -1,8 +1,8 @@
-//! A whole state from one store into an empty one.
+//! Copies the whole state from one store into an empty one.
 //!
-//! The source is read at one moment. The target is written in one transaction, in which everything is read back and
-//! compared before it is committed; a file gets its name only after that. So a copy that was interrupted is no state.
-//! Then the source is marked as moved: what would be written there is lost, and what is read there grows stale.
+//! The source is read from one snapshot. The target is written, read back and compared in one transaction, and a file
+//! gets its final name only afterwards, so an interrupted copy leaves no state. The source is then marked as moved, to
+//! prevent lost writes and stale reads.
 
 #[cfg(test)]
 mod backup_tests;
@@ -31,19 +31,19 @@ use crate::store::Store;
 use crate::values::object_rows::binding::new_binding;
 use crate::values::objects::Objects;
 
-/// What SQLite keeps beside a file.
+/// Suffixes of an SQLite database and its auxiliary files.
 const BESIDE: [&str; 4] = ["", "-wal", "-shm", "-journal"];
 
-/// Where a state is to go.
+/// The destination of a copy.
 #[derive(Debug, Clone)]
 pub enum Destination {
-    /// An SQLite file that is not there.
+    /// An SQLite file that does not exist yet.
     File(PathBuf),
     /// A database without a state.
     Server(Server),
 }
 
-/// What was copied, and found to be the same there.
+/// A summary of the copied and verified data.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Copied {
     /// Tables.
@@ -54,17 +54,17 @@ pub struct Copied {
     pub values: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// Records: one for each job, and the aggregator's own.
+    /// Number of logs: one job log per job, and the audit log.
     pub records: usize,
-    /// The database that has it now, for people.
+    /// The display name of the destination database.
     pub database: String,
-    /// Where its objects are, if it has some.
+    /// The destination's object store, if any.
     pub objects: Option<String>,
 }
 
 impl Store {
-    /// Copies the state of the federation with this public key, which nobody may use meanwhile. Here it is then marked
-    /// as moved, and is not opened again before [`Store::reopen`] or [`Store::reopen_file`].
+    /// Copies the state of the federation with this public key. No other process may use it meanwhile. The source is
+    /// then marked as moved, and cannot be opened until [`Store::reopen`] or [`Store::reopen_file`].
     ///
     /// # Errors
     /// If the destination is not empty, another process uses this state, or anything cannot be read, written or read
@@ -95,7 +95,7 @@ impl Store {
         )))
     }
 
-    /// False if a record has grown since it had these heads.
+    /// Marks the state as moved. Returns false if a log has grown since the heads `before` were read.
     async fn mark_moved(
         &self,
         to: &str,
@@ -120,11 +120,11 @@ impl Store {
     ) -> Result<Copied, StoreError> {
         let database = path.display().to_string();
         if BESIDE.iter().any(|end| with_suffix(path, end).exists()) {
-            let problem = "it is there already, and nothing was changed. Move it away, with its -wal and -shm";
+            let problem = "it already exists, and nothing was changed. Move it away, with its -wal and -shm";
             return Err(StoreError::Unfit { database, problem: problem.to_owned() });
         }
         let partial = with_suffix(path, ".partial");
-        // Most of them are not there.
+        // Most of these files do not exist.
         let clear =
             || BESIDE.iter().for_each(|end| drop(fs::remove_file(with_suffix(&partial, end))));
         clear();
@@ -162,7 +162,7 @@ impl Store {
     ) -> Result<Copied, StoreError> {
         let tables = tables::all().await?;
         if let Some(objects) = objects {
-            // Its folder is noted there: not in somebody else's state.
+            // Attaching objects records their folder in the target, so first check that it holds no other state.
             drop(Side::empty(target.clone(), &tables).await?);
             target = target.with_objects(objects).await?;
         }
@@ -195,7 +195,7 @@ impl Store {
         let mut now = self.pool.begin_reading().await?;
         if heads(&mut now).await? != heads_there {
             let problem =
-                "it was changed while it was copied: stop the service, and give no other command";
+                "it was changed while it was copied: stop the service, and run no other command";
             return Err(StoreError::Unfit { database: self.name(), problem: problem.to_owned() });
         }
         to.claim(signing_key, self).await?;
@@ -212,7 +212,7 @@ impl Store {
              WHERE datname = current_database() AND starts_with(application_name, $1)
                  AND application_name <> current_setting('application_name')";
         let mut count = 0;
-        // The connections of one that has just ended are gone in a moment.
+        // The connections of a process that has just exited take a moment to close.
         for _ in 0..10 {
             count = query_scalar::<i64>(others).bind(APPLICATION).fetch_one(&self.pool).await?;
             if count == 0 {
@@ -228,12 +228,13 @@ impl Store {
 }
 
 impl Side {
-    /// A store that holds nothing, under its write lock.
+    /// Takes a store's write lock and checks that the store is empty.
     async fn empty(store: Store, tables: &[Table]) -> Result<Self, StoreError> {
         let tx = store.pool.begin().await?;
         let mut side = Self { store, tx };
         if side.store.is_shared() {
-            // It waits for the source and for objects, and keeps nobody waiting who has a state.
+            // The transaction idles while it waits for the source and objects. The database is empty, so this blocks
+            // no service.
             let patience = "SET LOCAL idle_in_transaction_session_timeout = '10min'";
             query(patience).execute(&mut side.tx).await?;
         }
@@ -246,7 +247,7 @@ impl Side {
         Ok(side)
     }
 
-    /// Makes it this federation's, unless the source has said that it is another's.
+    /// Binds the target to this federation, unless the copied rows belong to another.
     async fn claim(&mut self, signing_key: &[u8; 32], source: &Store) -> Result<(), StoreError> {
         let claim = "INSERT INTO federation (one, signing_key) VALUES (1, $1)
              ON CONFLICT (one) DO UPDATE SET one = 1 WHERE federation.signing_key = $1";
@@ -256,7 +257,7 @@ impl Side {
         }
     }
 
-    /// Commits; a file then has everything in itself.
+    /// Commits the copy. An SQLite file is checkpointed, so that it is self-contained.
     async fn finish(mut self) -> Result<(), StoreError> {
         if !self.store.is_shared() {
             self.tx.commit().await?;
@@ -268,7 +269,7 @@ impl Side {
                 Ok(())
             };
         }
-        // Numbers that the server hands out go on behind those that were copied.
+        // Advance identity sequences past the copied values.
         let counted = "SELECT CAST(table_name AS TEXT), CAST(column_name AS TEXT) FROM information_schema.columns
              WHERE table_schema = current_schema() AND is_identity = 'YES'";
         for (table, column) in query_as::<(String, String)>(counted).fetch_all(&mut self.tx).await?
@@ -287,7 +288,7 @@ impl Side {
     }
 }
 
-/// The number of the last line of each job's record, and of the own one.
+/// Returns the last sequence number of each job log and of the audit log.
 async fn heads(tx: &mut Transaction) -> Result<Vec<(String, Option<i64>)>, StoreError> {
     let heads = "SELECT id, (SELECT max(sequence) FROM record WHERE record.job = job.id) FROM job
          UNION ALL SELECT '', max(sequence) FROM own_record ORDER BY 1";

@@ -20,8 +20,8 @@ use crate::values::object_rows::lost::PARALLEL_READS;
 use crate::values::piecewise;
 
 impl Store {
-    /// Writes a consistent copy of the whole state, with what lies in an object store, into a new SQLite file, whatever
-    /// goes on meanwhile, and checks it.
+    /// Writes and verifies a consistent copy of the whole state, including objects, as a new SQLite file. Concurrent
+    /// writes are allowed.
     ///
     /// # Errors
     /// If the file exists or cannot be written, or the object store is not the state's or cannot be reached. Then there
@@ -41,7 +41,7 @@ impl Store {
         base: Option<&BackupIndex>,
     ) -> Result<BackupIndex, StoreError> {
         if path.exists() {
-            let (database, problem) = (path.display().to_string(), "it is there already");
+            let (database, problem) = (path.display().to_string(), "it already exists");
             return Err(StoreError::Unfit { database, problem: problem.to_owned() });
         }
         let written = self.write_snapshot(path, base).await;

@@ -1,4 +1,4 @@
-//! The tables of a state, as the schema has them: none can be forgotten. And their rows, some at a time.
+//! Reads and writes table rows in batches. The tables are discovered from the schema, so that none can be missed.
 
 use sqlx::sqlite::{SqliteConnectOptions, SqlitePoolOptions};
 
@@ -6,38 +6,38 @@ use crate::model::StoreError;
 use crate::schema;
 use crate::sql::{Pool, Transaction, Value, query, query_as, query_scalar};
 
-/// Most rows at a time.
+/// Maximum rows per batch.
 const ROWS: usize = 64;
 
-/// Most bytes at a time, unless one row has more.
+/// Maximum bytes per batch, unless a single row is larger.
 const BYTES: u64 = 1 << 20;
 
-/// Tables that describe where a state lies. No copy and no backup has their rows.
+/// Tables specific to a state's location, which copies and backups omit.
 pub(super) const LOCAL: [&str; 5] =
     ["moved", "outage", "unnamed_object", "object_folder", "object_store"];
 
-/// Tables that describe how large values are cut, which a copy does anew.
+/// Tables that describe how large values are split. A copy rebuilds them.
 const OF_PIECES: [&str; 3] = ["piece", "object", "lost_object"];
 
-/// Columns with the first piece of a large value: the values are copied by themselves.
+/// Columns that hold the first piece of a large value. Those values are copied separately.
 const FIRST_PIECES: [(&str, &str); 2] = [("published_sum", "lanes"), ("state", "bytes")];
 
-/// Tables whose rows are in the order in which they came.
+/// Tables whose insertion order matters.
 const WITH_ROWID: [&str; 2] = ["job", "study"];
 
-/// Names come from the schema, never from outside.
+/// A table's definition. Its names come from the schema, never from external input.
 #[derive(Debug)]
 pub(super) struct Table {
     pub(super) name: String,
-    /// With NULL of each one's kind. Those of the key come first.
+    /// Each column's name and typed NULL, with key columns first.
     pub(super) columns: Vec<(String, Value)>,
-    /// How many they are.
+    /// Number of key columns.
     key: usize,
     /// A column that is left empty.
     pub(super) first_piece: Option<&'static str>,
 }
 
-/// Some rows of a table.
+/// An SQL condition that selects rows.
 #[derive(Debug)]
 pub(super) struct Filter {
     pub(super) condition: &'static str,
@@ -45,12 +45,12 @@ pub(super) struct Filter {
     pub(super) values: Vec<Value>,
 }
 
-/// All that are copied without their large values, each after those that it refers to.
+/// Returns the tables to copy, without their large values, in foreign-key order.
 pub(super) async fn all() -> Result<Vec<Table>, StoreError> {
     from_schema(false).await
 }
 
-/// The same with large values in the pieces in which they are stored.
+/// Returns the tables to copy, including the stored pieces of large values.
 pub(super) async fn verbatim() -> Result<Vec<Table>, StoreError> {
     from_schema(true).await
 }
@@ -74,7 +74,7 @@ async fn from_schema(with_pieces: bool) -> Result<Vec<Table>, StoreError> {
 }
 
 impl Table {
-    /// Of columns with their types and places in the primary key.
+    /// Creates a table from each column's name, type and position in the primary key.
     fn new(
         name: String,
         found: Vec<(String, String, i64)>,
@@ -105,7 +105,7 @@ impl Table {
         }
     }
 
-    /// The rows that follow the one that begins with `after`, or the first ones; none at the end.
+    /// Returns the batch after the key `after`, or the first batch if the key is empty. An empty batch marks the end.
     pub(super) async fn rows(
         &self,
         from: &mut Transaction,
@@ -145,7 +145,7 @@ impl Table {
         Ok(rows)
     }
 
-    /// What names a row, for [`Table::rows`].
+    /// Returns a row's key, for [`Table::rows`].
     pub(super) fn key_of(&self, row: &[Value]) -> Vec<Value> {
         row.iter().take(self.key).cloned().collect()
     }
@@ -168,7 +168,7 @@ impl Table {
         insert.bind_all(values).execute(to).await.map(drop)
     }
 
-    /// The first so many columns.
+    /// Returns the first `count` column names, separated by commas.
     fn names(&self, count: usize) -> String {
         let names: Vec<_> =
             self.columns.iter().take(count).map(|(name, _)| name.as_str()).collect();
@@ -184,7 +184,7 @@ impl Table {
     }
 }
 
-/// `$n` for so many values behind the first ones.
+/// Returns `count` placeholders `$n`, numbered from `before + 1`.
 fn places(before: usize, count: usize) -> String {
     let places: Vec<_> = (before + 1..=before + count).map(|number| format!("${number}")).collect();
     places.join(", ")

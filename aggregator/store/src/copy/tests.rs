@@ -9,7 +9,7 @@ use crate::sql::Value;
 use crate::testing::{KEY, database};
 use crate::{CertifiedState, Commit, StoredSource, conformance};
 
-/// A file after the conformance suite, with a large value and more rows than go at a time.
+/// Returns an SQLite store with the conformance suite's data, a large value, and more rows than one batch.
 pub(super) async fn filled(folder: &Path) -> Store {
     let store = Store::open(&folder.join("first.db")).await.unwrap();
     conformance::suite(&Store { piece: 7, ..store.clone() }).await;
@@ -79,7 +79,7 @@ async fn a_server_has_the_tables_columns_and_indexes_of_a_file() {
     let (of_file, of_server) = (all(of_file, &file).await, all(of_server, &server).await);
     assert!(of_file.contains("job.id text not null") && of_file.contains("job_open"));
     assert_eq!(of_file.symmetric_difference(&of_server).collect::<Vec<_>>(), [""; 0]);
-    // Only where large values lie is left out of a copy.
+    // A copy omits only the tables that locate large values.
     let copied: Vec<_> = tables::all().await.unwrap().into_iter().map(|table| table.name).collect();
     let tables = of_file.iter().filter_map(|column| Some(column.split_once('.')?.0));
     let left: BTreeSet<_> =
@@ -103,7 +103,7 @@ async fn a_state_goes_to_a_server_with_objects_and_back_and_is_the_same() {
     let connect = async || Store::connect(&server, dir.path(), &KEY).await.unwrap();
     let second = connect().await.with_objects(objects).await.unwrap();
     assert_eq!(second.listed().await.unwrap(), first.listed().await.unwrap());
-    // Numbers go on behind those that came along.
+    // Row numbers continue after those that were copied.
     for store in [&first, &second] {
         store.submit("later", "toy", "spec", "local", 1, None).await.unwrap();
         let sources = vec![StoredSource { agency: "nih".into(), text: "later".into() }];
@@ -164,7 +164,7 @@ async fn a_copy_that_fails_or_does_not_read_back_leaves_no_state() {
     }
     first.copy_to(&there, None, &KEY).await.unwrap();
 
-    // Of a file nothing is left.
+    // A failed copy leaves no file behind.
     let first = first.with_objects(Objects::folder(dir.path().join("o"))).await.unwrap();
     first.commit("large", &Commit { sum: Some((7, vec![1])), ..Commit::default() }).await.unwrap();
     fs::remove_dir_all(dir.path().join("o")).unwrap();

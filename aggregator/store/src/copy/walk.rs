@@ -1,7 +1,7 @@
-//! One pass over all of a state: it is hashed, and written to another store if there is one.
+//! Hashes a state in one pass, and optionally writes it to another store.
 //!
-//! The hashes are the same wherever large values lie and however they are cut. A megabyte of rows, or a piece of a value,
-//! is in memory at a time.
+//! Hashes do not depend on where large values are stored or how they are split. At most a megabyte of rows, or one
+//! piece of a value, is in memory at a time.
 
 use aws_lc_rs::digest::{Context, SHA256};
 
@@ -19,11 +19,11 @@ pub(super) struct Side {
     pub(super) tx: Transaction,
 }
 
-/// What a table holds, with its large values.
+/// The size and hash of a table, including its large values.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Contents {
     pub(super) rows: u64,
-    /// Of the large values.
+    /// Total bytes of the large values.
     pub(super) bytes: u64,
     sha256: Vec<u8>,
 }
@@ -33,7 +33,7 @@ pub(super) async fn walk(
     from: &mut Side,
     mut to: Option<&mut Side>,
 ) -> Result<Contents, StoreError> {
-    // Two, so that it does not matter how many rows come at a time.
+    // Two separate hashes make the result independent of the batch size.
     let (mut hash, mut of_values) = (Context::new(&SHA256), Context::new(&SHA256));
     let (mut count, mut bytes, mut after) = (0, 0, Vec::new());
     loop {
@@ -56,7 +56,7 @@ pub(super) async fn walk(
     Ok(Contents { rows: count, bytes, sha256: hash.finish().as_ref().to_vec() })
 }
 
-/// Returns its size.
+/// Hashes and optionally copies one large value, and returns its size.
 async fn walk_value(
     (job, value): (&str, LargeValue),
     from: &mut Side,
@@ -130,7 +130,7 @@ impl Side {
         if self.store.objects.is_some() { self.store.object_size() } else { self.store.piece }
     }
 
-    /// A piece of a value whose row is there, counted from 0.
+    /// Writes the 0-based piece `number` of a value whose row already exists.
     async fn write(
         &mut self,
         (job, value): (&str, LargeValue),
@@ -162,7 +162,7 @@ fn value_of(table: &Table, row: &[Value]) -> Result<(String, LargeValue), StoreE
     }
 }
 
-/// With kind and length, so that no two rows are the same bytes.
+/// Hashes a value with its type and length, so that the encoding is unambiguous.
 pub(super) fn absorb(hash: &mut Context, value: &Value) {
     let mut put = |kind: u8, bytes: &[u8]| {
         hash.update(&[kind]);

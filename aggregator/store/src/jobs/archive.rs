@@ -1,11 +1,11 @@
-//! Removing the record, sums and model of a finished job. Its row stays, with a summary that the store does not read.
+//! Removing the job log, sums and model of a finished job. Its row stays, with a summary that the store does not read.
 
 use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{Transaction, query, query_scalar};
 
 impl Store {
-    /// The jobs that go on from a job's model and are not archived. Their evidence needs that model.
+    /// The jobs that continue training from a job's model and are not archived. Their evidence needs that model.
     pub async fn successors(&self, job: &str) -> Result<Vec<String>, StoreError> {
         let select = "SELECT id FROM job WHERE from_job = $1 AND archive IS NULL ORDER BY id";
         query_scalar(select).bind(job).fetch_all(&self.pool).await
@@ -13,8 +13,8 @@ impl Store {
 
     /// Replaces a finished job's data by a summary and hides the job from lists. Its objects are swept a day later.
     ///
-    /// Returns false and changes nothing if the job is open, is archived already, has a successor, or its record no longer
-    /// has `record_length` lines.
+    /// Returns false and changes nothing if the job is open, is archived already, has a successor, or its job log no
+    /// longer has `record_length` lines.
     pub async fn archive_job(
         &self,
         job: &str,

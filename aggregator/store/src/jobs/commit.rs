@@ -1,6 +1,6 @@
-//! One step of a job: all that it changes, in one transaction.
+//! Commits all changes of one job step in one transaction.
 //!
-//! On a server it waits for nobody but whoever changes the same job.
+//! On PostgreSQL, a commit waits only for other writers of the same job.
 
 use std::time::SystemTime;
 
@@ -12,13 +12,13 @@ use crate::values::parts::LargeValue;
 use crate::values::piecewise::{self, PiecewiseValue};
 
 impl Store {
-    /// Everything one step of a job changes, at once. A step that is there already, by the lines of its record, is not
-    /// stored again and no error: so whoever got [`StoreError::AnswerLost`] tries again.
+    /// Commits one job step atomically. A step whose job log entries are already stored succeeds without effect, so
+    /// callers can retry after [`StoreError::AnswerLost`].
     pub async fn commit(&self, job: &str, commit: &Commit) -> Result<(), StoreError> {
         self.commit_piecewise(job, commit).await
     }
 
-    /// The same, of a sum and a state that are read piece by piece.
+    /// Commits a step whose sum and state are read piece by piece.
     pub async fn commit_piecewise(
         &self,
         job: &str,
@@ -35,7 +35,7 @@ impl Store {
         job: &str,
         commit: &Commit<impl PiecewiseValue>,
     ) -> Result<(), StoreError> {
-        // Before the transaction, which must not wait for another server.
+        // Upload objects first, because the transaction must not wait for another server.
         let began = SystemTime::now();
         let (sum, state) = (commit.sum.as_ref(), commit.certified.as_ref());
         let (sum, state) = (sum.map(|sum| &sum.1), state.map(|state| &state.bytes));
@@ -73,7 +73,7 @@ impl Store {
         tx.commit().await
     }
 
-    /// Whether there are some lines, and the record has just these under their numbers.
+    /// Returns whether `lines` is non-empty and the job log has exactly these entries at their sequence numbers.
     async fn has_lines(&self, job: &str, lines: &[(u64, String)]) -> Result<bool, StoreError> {
         for (number, line) in lines {
             let found = self.record_part(job, *number..number.saturating_add(1)).await?;
@@ -96,7 +96,7 @@ async fn update_job(
         None => (None, None),
     };
     let updated = query(
-        // What is over stays over: a cancellation is not overwritten by a step in flight.
+        // Final states never change, so a step in flight cannot overwrite a cancellation.
         "UPDATE job SET
              reason = CASE WHEN state IN ('done', 'failed') THEN reason
                            ELSE coalesce($2, reason) END,

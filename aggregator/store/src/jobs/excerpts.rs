@@ -1,6 +1,6 @@
-//! Parts of records and of the list of jobs, for whoever needs a few lines of many.
+//! Partial reads of logs and of the job list.
 //!
-//! Must not know: what a line or a specification means.
+//! Log entries and specifications are opaque to this module.
 
 use std::ops::Range;
 
@@ -10,14 +10,14 @@ use crate::model::{Job, StoreError};
 use crate::sql::{query, query_scalar};
 
 impl Store {
-    /// Lines of a job's record so far.
+    /// Returns the number of entries in a job log.
     pub async fn record_length(&self, job: &str) -> Result<u64, StoreError> {
         let select = "SELECT max(sequence) FROM record WHERE job = $1";
         let last: Option<i64> = query_scalar(select).bind(job).fetch_one(&self.pool).await?;
         Ok(last.map_or(0, |last| last.unsigned_abs() + 1))
     }
 
-    /// The lines of a job's record that have these numbers, in order.
+    /// Returns the job log entries in this range of sequence numbers, in order.
     pub async fn record_part(
         &self,
         job: &str,
@@ -32,13 +32,13 @@ impl Store {
             .await
     }
 
-    /// The lines of the aggregator's own record in which a text stands, in order.
+    /// Returns the audit log entries that contain `text`, in order.
     pub async fn own_record_with(&self, text: &str) -> Result<Vec<String>, StoreError> {
         let select = "SELECT line FROM own_record WHERE instr(line, $1) > 0 ORDER BY sequence";
         query_scalar(select).bind(text).fetch_all(&self.pool).await
     }
 
-    /// The jobs in whose specification a text stands, oldest first.
+    /// Returns the jobs whose specification contains `text`, oldest first.
     pub async fn jobs_with(&self, text: &str) -> Result<Vec<Job>, StoreError> {
         let select =
             "SELECT * FROM job WHERE instr(specification, $1) > 0 ORDER BY submitted_at, id";

@@ -1,4 +1,4 @@
-//! The rows of jobs: submitting one, and where each stands.
+//! Job rows: submission and state.
 
 mod archive;
 pub(crate) mod commit;
@@ -15,8 +15,7 @@ use crate::model::{Job, JobState, StoreError};
 use crate::sql::{Row, query};
 
 impl Store {
-    /// Queues a job that somebody has submitted, with the job from whose model it goes on, if there is one. Nobody
-    /// submits one whose access has ended.
+    /// Queues a job, optionally continuing from another job's model. Fails if the submitter is revoked.
     pub async fn submit(
         &self,
         id: &str,
@@ -52,7 +51,7 @@ impl Store {
         rows.iter().map(job_of_row).collect()
     }
 
-    /// Where a job stands, and why; `None` if there is no such job. It reads no large column.
+    /// Returns a job's state and reason, or `None` for an unknown job. Reads no large column.
     pub async fn job_state(&self, id: &str) -> Result<Option<(JobState, String)>, StoreError> {
         let row = query("SELECT state, reason FROM job WHERE id = $1")
             .bind(id)

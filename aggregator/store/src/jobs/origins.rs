@@ -1,7 +1,6 @@
-//! Where models come from and where they went: what agencies took part with, what they have withdrawn, who has let a
-//! model out that did not pass, and which model files were given to whom.
+//! Model lineage: source statements, dataset withdrawals, fairness waivers and model exports.
 //!
-//! Must not know: what a source says, whether a signature holds, and who may decide what.
+//! This module does not parse statements, verify signatures or check permissions.
 
 use crate::Store;
 use crate::model::{StoreError, StoredSource};
@@ -20,34 +19,34 @@ pub struct StoredWithdrawal {
     pub signature: [u8; 64],
 }
 
-/// A model file that was given out.
+/// An export of a model file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ModelExport {
     /// The job.
     pub job: String,
     /// Hash of the file.
     pub sha256: [u8; 32],
-    /// To whom: role and name, or the word `local`.
+    /// The recipient's role and name, or `local`.
     pub member: String,
     /// When, Unix seconds.
     pub at: i64,
 }
 
-/// A decision that a job's model may leave.
+/// A waiver of the fairness gate for a job's model.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredWaiver {
     /// The job.
     pub job: String,
-    /// Who decided.
+    /// The member who granted the waiver.
     pub member: String,
-    /// Why.
+    /// The stated justification.
     pub reason: String,
     /// When, Unix seconds.
     pub at: i64,
 }
 
 impl Store {
-    /// What agencies said in a job, in order; what one said twice in a row, once. It comes with
+    /// Returns a job's source statements in order, without an agency's consecutive duplicates. They are stored through
     /// [`Commit::sources`](crate::Commit::sources).
     pub async fn sources(&self, job: &str) -> Result<Vec<StoredSource>, StoreError> {
         let select = "SELECT agency, text FROM source WHERE job = $1 ORDER BY sequence";
@@ -55,7 +54,7 @@ impl Store {
         each(&rows, |(agency, text)| Ok(StoredSource { agency, text }))
     }
 
-    /// Keeps a withdrawal; the first of a dataset counts. Says whether it is new.
+    /// Stores a dataset's first withdrawal and returns whether it is new.
     pub async fn put_withdrawal(&self, withdrawal: &StoredWithdrawal) -> Result<bool, StoreError> {
         let insert =
             "INSERT INTO withdrawal (agency, dataset, at, signature) VALUES ($1, $2, $3, $4)
@@ -81,7 +80,7 @@ impl Store {
         })
     }
 
-    /// Keeps a waiver; the first of a job counts. Says whether it is new.
+    /// Stores a job's first waiver and returns whether it is new.
     pub async fn put_waiver(&self, waiver: &StoredWaiver) -> Result<bool, StoreError> {
         let insert = "INSERT INTO waiver (job, member, reason, at) VALUES ($1, $2, $3, $4)
              ON CONFLICT (job) DO NOTHING";
@@ -102,7 +101,7 @@ impl Store {
         Ok(row.map(|(job, member, reason, at)| StoredWaiver { job, member, reason, at }))
     }
 
-    /// Notes that a model file was given out.
+    /// Records a model export.
     pub async fn put_export(&self, export: &ModelExport) -> Result<(), StoreError> {
         let insert = "INSERT INTO released (job, sha256, member, at) VALUES ($1, $2, $3, $4)";
         query(insert)
@@ -115,7 +114,7 @@ impl Store {
         Ok(())
     }
 
-    /// Model files that were given out, the oldest first: of one job, or of all.
+    /// Returns the exports of one job or of all jobs, oldest first.
     pub async fn exports(&self, job: Option<&str>) -> Result<Vec<ModelExport>, StoreError> {
         let select = "SELECT job, sha256, member, at FROM released WHERE $1 IS NULL OR job = $1 ORDER BY sequence";
         let rows = query(select).bind(job).fetch_all(&self.pool).await?;
@@ -125,7 +124,7 @@ impl Store {
     }
 }
 
-/// The statement that adds a source, unless the agency said the same last.
+/// Builds the SQL that inserts a source statement, unless it repeats the agency's last one.
 pub(crate) fn insert(job: &str, source: &StoredSource) -> Query {
     let insert = "INSERT INTO source (job, agency, text) SELECT $1, $2, $3
          WHERE $3 IS DISTINCT FROM (SELECT text FROM source WHERE job = $1 AND agency = $2

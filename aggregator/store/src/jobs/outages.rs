@@ -1,5 +1,5 @@
-//! Why processes cannot store rounds at the moment. Each process reports its own outage here, so that all processes and
-//! commands give the same reason for a job that stands still.
+//! Storage outages. Each process reports its own here, so that all processes and commands give the same reason for a
+//! stalled job.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::values::objects::{name_of, new_folder_name};
 /// A bucket that has not stored a few bytes after this long counts as unavailable.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a process cannot write to.
+/// The storage that a process cannot write to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OutageKind {
@@ -28,16 +28,16 @@ pub enum OutageKind {
 /// Why a process cannot store rounds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Outage {
-    /// The process; empty where a file has one process.
+    /// The process name; empty with SQLite, which has a single process.
     pub process: String,
-    /// What it cannot write to.
+    /// The affected storage.
     pub kind: OutageKind,
-    /// The error with its remedy. It names places, so it is for operators only.
+    /// The error and its remedy. It contains paths and addresses, so only operators may see it.
     pub problem: String,
 }
 
 impl OutageKind {
-    /// In words for every member, which name no place.
+    /// Returns a description without paths or addresses, which any member may see.
     pub fn describe(self) -> &'static str {
         match self {
             Self::Disk => "its disk is full or read-only",
@@ -59,7 +59,7 @@ impl OutageKind {
 }
 
 impl Store {
-    /// Reports a process's outage. It counts for `valid`, so that the report of a process that has died goes away.
+    /// Reports a process's outage. The report expires after `valid`, in case the process dies.
     pub async fn report_outage(&self, outage: &Outage, valid: Duration) -> Result<(), StoreError> {
         let upsert = format!(
             "INSERT INTO outage (process, kind, problem, until) VALUES ($1, $2, $3, {} + $4)
@@ -92,7 +92,7 @@ impl Store {
         })
     }
 
-    /// The jobs that have begun and cannot store a round now, each with the cause in words for every member.
+    /// Returns the started jobs that cannot store a round, each with a cause that any member may see.
     pub async fn stalled_jobs(&self) -> Result<BTreeMap<String, String>, StoreError> {
         let (common, outages) = (self.obstacle().await, self.outages().await?);
         if common.is_none() && outages.is_empty() {

@@ -1,7 +1,8 @@
-//! Which processes serve the state, and which of them has which job.
+//! Process leases and job ownership.
 //!
-//! A process holds a lease by the database's clock, and its jobs may be taken once that has ended. Nothing rests on clocks
-//! but progress: whoever takes a job raises its term, which [`Commit::term`](crate::Commit::term) is held against.
+//! Leases use the database's clock, and a process's jobs may be claimed once its lease expires. Only liveness depends
+//! on clocks: claiming a job increments its term, a fencing token against which [`Commit::term`](crate::Commit::term)
+//! is checked.
 
 use std::time::Duration;
 
@@ -12,11 +13,11 @@ use crate::sql::{Query, each, query, query_scalar};
 /// A process of the aggregator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Process {
-    /// Its address, or where it runs if it has none. The same after a restart.
+    /// The process's cluster address, or else its host and data directory. It is stable across restarts.
     pub name: String,
-    /// Another number with each start.
+    /// An identifier that changes with each start.
     pub run: i64,
-    /// Whether it can neither take sessions from others nor pass any on.
+    /// Whether the process runs without `[cluster]`, and so cannot relay sessions.
     pub is_alone: bool,
     /// When it started, Unix seconds.
     pub since: i64,
@@ -28,37 +29,37 @@ pub struct Process {
     pub release_key: String,
 }
 
-/// Who has a job that is not over.
+/// The owner of an unfinished job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ownership {
     /// The job.
     pub job: String,
     /// Whether it has begun.
     pub has_begun: bool,
-    /// The process that took it last, unless that has given it up. Its lease may have ended.
+    /// The process that last claimed the job, unless it released it. Its lease may have expired.
     pub owner: Option<String>,
-    /// How often it was taken.
+    /// The fencing token, incremented with each change of owner.
     pub term: i64,
 }
 
 impl Store {
-    /// Gives a process a lease, in the place of an earlier one of its name.
+    /// Grants a process a lease, replacing any earlier process of the same name.
     pub async fn join(&self, process: &Process, lease: Duration) -> Result<(), StoreError> {
         self.lease(process, lease, "").await.map(drop)
     }
 
-    /// Extends its lease, also one that has ended; false if another one of its name has joined since.
+    /// Extends a lease, even an expired one. Returns false if another process has joined under this name.
     pub async fn renew(&self, process: &Process, lease: Duration) -> Result<bool, StoreError> {
         self.lease(process, lease, "WHERE process.run = excluded.run").await
     }
 
-    /// Ends its lease: others need not wait to take its jobs.
+    /// Releases a lease, so that other processes can claim the jobs immediately.
     pub async fn leave(&self, process: &Process) -> Result<(), StoreError> {
         let delete = query("DELETE FROM process WHERE name = $1 AND run = $2");
         self.change(delete.bind(&process.name).bind(process.run)).await.map(drop)
     }
 
-    /// Those whose leases hold, by name.
+    /// Returns the processes with a valid lease, ordered by name.
     pub async fn processes(&self) -> Result<Vec<Process>, StoreError> {
         let select = format!(
             "SELECT name, run, is_alone, since, software, authority, release_key FROM process
@@ -71,7 +72,7 @@ impl Store {
         })
     }
 
-    /// Of all jobs that wait or train, oldest first: cheap enough to ask all the time.
+    /// Returns the ownership of all unfinished jobs, oldest first. This is cheap enough to poll.
     pub async fn owners(&self) -> Result<Vec<Ownership>, StoreError> {
         let select = "SELECT id, state, owner, term FROM job WHERE state IN ('waiting', 'training')
                       ORDER BY submitted_at, id";
@@ -81,8 +82,8 @@ impl Store {
         })
     }
 
-    /// Takes a job for a process, and returns its new term. `None` if it is not in the term that was seen any more, another
-    /// process has it whose lease holds, or a step of it is being stored: nobody waits here for one that is frozen.
+    /// Claims a job and returns its new term. Returns `None` if the term has changed, another owner's lease is valid,
+    /// or a step is being committed. It never blocks on a frozen process.
     pub async fn claim(&self, seen: &Ownership, name: &str) -> Result<Option<i64>, StoreError> {
         let skip = if self.is_shared() { "FOR UPDATE SKIP LOCKED" } else { "" };
         let claim = format!(
@@ -98,14 +99,14 @@ impl Store {
         tx.commit().await.map(|()| term)
     }
 
-    /// Gives up a job that is still in this term.
+    /// Releases a job if it is still in this term.
     pub async fn give_up(&self, job: &str, term: i64) -> Result<(), StoreError> {
         let update = "UPDATE job SET owner = NULL, term = term + 1 WHERE id = $1 AND term = $2";
         self.change(query(update).bind(job).bind(term)).await.map(drop)
     }
 
-    /// Whether a row has changed. Without the lock that other writes take: a frozen process may hold that for as long as a
-    /// lease lasts.
+    /// Executes a statement and returns whether a row changed. It skips the write lock, which a frozen process may hold
+    /// for as long as a lease lasts.
     pub(super) async fn change(&self, statement: Query) -> Result<bool, StoreError> {
         let mut tx = self.pool.begin_rows().await?;
         let done = statement.execute(&mut tx).await?;
@@ -158,7 +159,7 @@ pub(crate) mod tests {
             assert_eq!(store.claim(&seen().await, "b").await.unwrap(), None, "its lease holds");
             assert!(store.renew(&process("a"), Duration::ZERO).await.unwrap());
             assert_eq!(store.claim(&seen().await, "b").await.unwrap(), Some(2));
-            // It is back, and its job is gone.
+            // The process renews its lease, but has lost its job.
             assert!(store.renew(&process("a"), LONG).await.unwrap());
             let late = store.commit("j", &step(1, "late")).await;
             assert!(matches!(late, Err(StoreError::NotOwner(_))), "{late:?}");
@@ -180,7 +181,7 @@ pub(crate) mod tests {
             if store.is_shared() {
                 let frozen = store.pool.begin().await.unwrap();
                 store.join(&process("a"), LONG).await.unwrap();
-                // Had that waited for the lock, the server would have ended this one.
+                // If that call had waited for the lock, the server would have aborted this transaction.
                 frozen.commit().await.unwrap();
             }
         })

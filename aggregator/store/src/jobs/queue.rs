@@ -1,13 +1,13 @@
-//! The queue as people have arranged it: what is held back, who goes first, what is put away.
+//! The job queue, with manual holds, priorities and retirement.
 //!
-//! Must not know: why a job waits, and whether its agencies are there.
+//! This module is independent of wait reasons and of which agencies are connected.
 
 use crate::Store;
 use crate::model::{JobState, StoreError};
 use crate::sql::{each, query, query_scalar};
 
-/// Jobs that are not over, in their places. The words about `state` are those of an index: without it each look would
-/// read every job.
+/// Selects unfinished jobs in queue order. The `state` condition must match the partial index; otherwise each poll
+/// reads every job.
 const QUEUE: &str =
     "SELECT job.id, job.state, coalesce(arrangement.held, 0), coalesce(arrangement.place, 0),
          job.submitter, job.submitted_at
@@ -15,18 +15,18 @@ const QUEUE: &str =
      WHERE job.state IN ('waiting', 'training')
      ORDER BY coalesce(arrangement.place, 0), job.submitted_at, job.id";
 
-/// A job that is not over, in its place.
+/// An unfinished job in the queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Queued {
     /// Its identifier.
     pub id: String,
     /// Waiting or training.
     pub state: JobState,
-    /// Whether somebody holds it back.
+    /// Whether a user has put the job on hold.
     pub held: bool,
-    /// Whether somebody has put it before others.
+    /// Whether the job was moved to the front of the queue.
     pub first: bool,
-    /// Who submitted it: role and name, or the word `local`.
+    /// The submitter's role and name, or `local`.
     pub submitter: String,
     /// 0, or negative for a job that was put first: the lower the further ahead.
     pub place: i64,
@@ -35,7 +35,7 @@ pub struct Queued {
 }
 
 impl Store {
-    /// Jobs that wait or train, the next one first: cheap enough to ask all the time.
+    /// Returns the unfinished jobs in queue order. This is cheap enough to poll.
     pub async fn queue(&self) -> Result<Vec<Queued>, StoreError> {
         let rows = query(QUEUE).fetch_all(&self.pool).await?;
         each(
@@ -47,7 +47,7 @@ impl Store {
         )
     }
 
-    /// Holds a waiting job back, or lets it go on; false if no such job waits.
+    /// Holds or resumes a waiting job. Returns false if no such job waits.
     pub async fn hold(&self, job: &str, held: bool) -> Result<bool, StoreError> {
         let done = query(
             "INSERT INTO arrangement (job, held)
@@ -75,7 +75,7 @@ impl Store {
         Ok(done.rows_affected() > 0)
     }
 
-    /// Puts a job away that is over; false if no such job is. Nothing of it is deleted.
+    /// Hides a finished job from lists without deleting anything. Returns false if there is no such finished job.
     pub async fn retire(&self, job: &str, now: i64) -> Result<bool, StoreError> {
         let done = query(
             "INSERT INTO arrangement (job, retired_at)
@@ -89,7 +89,7 @@ impl Store {
         Ok(done.rows_affected() > 0)
     }
 
-    /// Jobs that are put away.
+    /// Returns the identifiers of retired jobs.
     pub async fn retired(&self) -> Result<Vec<String>, StoreError> {
         query_scalar("SELECT job FROM arrangement WHERE retired_at IS NOT NULL")
             .fetch_all(&self.pool)

@@ -1,12 +1,12 @@
-//! Jobs as lists have them: what is small about each, and what it is about.
+//! Job summaries for lists: the small columns, and each job's dataset and purpose.
 //!
-//! Must not know: how the words follow from a specification.
+//! Callers derive the dataset and purpose from the specification.
 
 use crate::Store;
 use crate::model::{JobState, StoreError};
 use crate::sql::{each, query, query_as};
 
-/// All jobs, the newest first. Those of one second are in the order in which they came.
+/// Selects all jobs, newest first. Insertion order breaks ties within one second.
 const LISTED: &str =
     "SELECT job.id, job.name, job.submitter, job.submitted_at, job.state, coalesce(topic.dataset, ''), coalesce(topic.purpose, ''),
          arrangement.retired_at IS NOT NULL, project_job.project
@@ -14,12 +14,12 @@ const LISTED: &str =
      LEFT JOIN project_job ON project_job.job = job.id
      ORDER BY job.submitted_at DESC, job.rowid DESC";
 
-/// What a job is about.
+/// A job's dataset and purpose.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Topic {
     /// The dataset.
     pub dataset: String,
-    /// What was asked, or what the job is for.
+    /// The query text or the job's purpose.
     pub purpose: String,
 }
 
@@ -30,15 +30,15 @@ pub struct ListedJob {
     pub id: String,
     /// Its name.
     pub name: String,
-    /// Who submitted it.
+    /// The submitter.
     pub submitter: String,
-    /// When, Unix seconds.
+    /// Submission time, in Unix seconds.
     pub submitted_at: i64,
-    /// Where it stands.
+    /// The lifecycle state.
     pub state: JobState,
-    /// Whether it is put away.
+    /// Whether the job is retired.
     pub retired: bool,
-    /// What it is about; empty until somebody has said it.
+    /// The dataset and purpose; empty until they are stored.
     pub topic: Topic,
     /// The project that it belongs to.
     pub project: Option<String>,
@@ -57,14 +57,14 @@ impl Store {
         )
     }
 
-    /// So many jobs at most of which nobody has said what they are about: identifier and specification of each.
+    /// Returns the identifier and specification of up to `limit` jobs without a stored topic.
     pub async fn without_topic(&self, most: u32) -> Result<Vec<(String, String)>, StoreError> {
         let select =
             "SELECT id, specification FROM job WHERE id NOT IN (SELECT job FROM topic) LIMIT $1";
         query_as(select).bind(most).fetch_all(&self.pool).await
     }
 
-    /// Says of these jobs what they are about.
+    /// Stores the topics of these jobs.
     pub async fn put_topics(&self, topics: &[(String, Topic)]) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         for (job, Topic { dataset, purpose }) in topics {

@@ -75,7 +75,8 @@ impl Store {
         Ok(is_stored)
     }
 
-    /// Stores the hash of the code for this address, if it is still the pending one. `None` has another code made.
+    /// Stores the hash of the code for this address, if it is still the pending one. `None` causes a new code to be
+    /// generated.
     pub async fn put_address_code(
         &self,
         member: &str,

@@ -1,6 +1,6 @@
-//! Notifications of people about their own work, and the events that have none yet.
+//! Stores users' notifications about their own work, and finds events that have no notification yet.
 //!
-//! Must not know: who may see a notification, and what its text says.
+//! This module is independent of access control and of the notifications' wording.
 
 mod mail_settings;
 
@@ -15,10 +15,10 @@ pub const MAX_NOTIFICATIONS: u32 = 200;
 /// Events of each kind that are read at a time.
 const BATCH: u32 = 64;
 
-/// What one person is told.
+/// A notification for one user.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Notification {
-    /// The same for the same event.
+    /// An identifier that is derived from the event.
     pub id: String,
     /// The recipient.
     pub member: String,
@@ -34,7 +34,7 @@ pub struct Notification {
     pub agency: String,
     /// The dataset.
     pub dataset: String,
-    /// What has happened.
+    /// The description of the event.
     pub text: String,
     /// Whether it has yet to be mailed.
     pub mail_due: bool,
@@ -47,14 +47,14 @@ pub enum Event {
     JobEnded {
         /// Its identifier.
         job: String,
-        /// Who submitted it.
+        /// The job's submitter.
         submitter: String,
     },
     /// An agency has a new answer to a study.
     StudyAnswered {
         /// The study's hash.
         study: [u8; 32],
-        /// Who asked for it.
+        /// The study's requester.
         submitter: String,
         /// The agency.
         agency: String,

@@ -1,6 +1,6 @@
-//! The hash-chained records: that of each job, and the aggregator's own.
+//! The hash-chained logs: the job logs and the aggregator's audit log.
 //!
-//! Must not know: what a line means.
+//! Entries are opaque to this module.
 
 pub mod occasions;
 pub(crate) mod places;
@@ -12,18 +12,18 @@ use crate::model::StoreError;
 use crate::records::occasions::Occasion;
 use crate::sql::{query, query_scalar};
 
-/// How often, a second apart, a server is asked what has become of a line whose answer was lost.
+/// Maximum checks, one second apart, of whether an entry with an unconfirmed commit was stored.
 const ASKED: u32 = 10;
 
 impl Store {
-    /// The record's lines in order.
+    /// Returns a job log's entries in order.
     pub async fn record(&self, job: &str) -> Result<Vec<String>, StoreError> {
         let select = "SELECT line FROM record WHERE job = $1 ORDER BY sequence";
         query_scalar(select).bind(job).fetch_all(&self.pool).await
     }
 
-    /// Appends a line to the aggregator's own record, unless its occasion has had one: `make` gets the newest line and
-    /// returns the next one with its number. Nobody else appends meanwhile.
+    /// Appends an entry to the audit log under the write lock, unless its event is already logged. `make` receives the
+    /// last entry and returns the next with its sequence number.
     pub async fn append_own(
         &self,
         occasion: Option<&Occasion>,
@@ -32,7 +32,7 @@ impl Store {
         self.append(occasion, make).await.map_err(|error| error.in_folder(&self.folder))
     }
 
-    /// The lines of the aggregator's own record in order.
+    /// Returns the audit log's entries in order.
     pub async fn own_record(&self) -> Result<Vec<String>, StoreError> {
         query_scalar("SELECT line FROM own_record ORDER BY sequence").fetch_all(&self.pool).await
     }
@@ -55,7 +55,7 @@ impl Store {
         let insert = query("INSERT INTO own_record (sequence, line) VALUES ($1, $2)");
         insert.bind(sequence).bind(&line).execute(&mut tx).await?;
         let done = tx.commit().await;
-        // Whoever tries again would tell the same thing twice.
+        // Check whether the commit succeeded, because a retry would log the event twice.
         if matches!(done, Err(StoreError::AnswerLost { .. })) {
             for _ in 0..ASKED {
                 match self.own_line(sequence).await {
@@ -68,7 +68,7 @@ impl Store {
         done
     }
 
-    /// A line of the own record, once whoever is writing it has ended.
+    /// Reads an audit log entry after any concurrent writer has finished.
     async fn own_line(&self, sequence: i64) -> Result<Option<String>, StoreError> {
         let mut tx = self.pool.begin().await?;
         let select = query_scalar("SELECT line FROM own_record WHERE sequence = $1");

@@ -1,6 +1,6 @@
-//! What gets one entry in the aggregator's own record, whoever finds it first, and what has none yet.
+//! Events that must appear exactly once in the audit log, whichever process detects them first.
 //!
-//! Must not know: what an entry says.
+//! Entries are opaque to this module.
 
 use std::collections::BTreeSet;
 
@@ -10,21 +10,21 @@ use crate::model::{JobState, StoreError};
 use crate::sql::{Transaction, array, each, query, query_as, query_scalar};
 use crate::studies::CLOSE_STUDY;
 
-/// Rows of each kind that are found at a time.
+/// Maximum pending events of each kind per read.
 const AT_ONCE: u32 = 64;
 
-/// What an entry is about. It is marked in the transaction that appends the entry.
+/// An event to log. It is marked as logged in the transaction that appends its entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Occasion {
     /// This job is over.
     JobEnd(String),
-    /// What an agency says to a study.
+    /// An agency has answered a study.
     Answer(UnnotedAnswer),
     /// This agency has withdrawn this dataset.
     Withdrawal(String, String),
-    /// A condition of this name holds.
+    /// The named condition has started.
     Begins(String),
-    /// It holds no more.
+    /// The named condition has ended.
     Ends(String),
     /// This member's certificates and sessions end at this time, Unix seconds. Marking ends them, if there are any.
     RoleEnd(String, i64),
@@ -32,18 +32,18 @@ pub enum Occasion {
     StudyEnd([u8; 32], i64),
 }
 
-/// What an agency says to a study.
+/// An agency's answer to a study that is not in the audit log yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnnotedAnswer {
     /// The study's hash.
     pub study: [u8; 32],
     /// The agency.
     pub agency: String,
-    /// The answer's word.
+    /// The answer's status word.
     pub answer: String,
 }
 
-/// Where a job stands, without what is large about it.
+/// A job's state, without its large columns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobStanding {
     /// Its identifier.
@@ -59,7 +59,7 @@ pub struct JobStanding {
 }
 
 impl Occasion {
-    /// Says whether it had no entry yet.
+    /// Marks the event as logged, and returns whether it was still pending.
     pub(crate) async fn mark(&self, tx: &mut Transaction) -> Result<bool, StoreError> {
         let mark = match self {
             Self::JobEnd(job) => {
@@ -90,21 +90,21 @@ impl Occasion {
 }
 
 impl Store {
-    /// Marks an occasion that gets no entry.
+    /// Marks an event as handled without logging it.
     pub async fn pass_over(&self, occasion: &Occasion) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         occasion.mark(&mut tx).await?;
         tx.commit().await
     }
 
-    /// Some jobs that are over without an entry, the oldest first. Like the next two, cheap enough to ask all the time.
+    /// Returns a batch of finished jobs whose end is not logged, oldest first. This is cheap enough to poll.
     pub async fn unnoted_ends(&self) -> Result<Vec<JobStanding>, StoreError> {
         let select = "SELECT id, state, reason, reason_code, progress FROM job
              WHERE end_noted = 0 AND state IN ('done', 'failed') ORDER BY submitted_at, id LIMIT $1";
         each(&query(select).bind(AT_ONCE).fetch_all(&self.pool).await?, standing)
     }
 
-    /// Some answers of this word without an entry.
+    /// Returns a batch of unlogged answers with this status word. This is cheap enough to poll.
     pub async fn unnoted_answers(&self, answer: &str) -> Result<Vec<UnnotedAnswer>, StoreError> {
         let select = "SELECT study, agency, answer FROM study_answer WHERE noted = 0 AND answer = $1 LIMIT $2";
         let rows = query(select).bind(answer).bind(AT_ONCE).fetch_all(&self.pool).await?;
@@ -113,7 +113,7 @@ impl Store {
         })
     }
 
-    /// Some withdrawals without an entry: agency and dataset.
+    /// Returns the agency and dataset of a batch of unlogged withdrawals. This is cheap enough to poll.
     pub async fn unnoted_withdrawals(&self) -> Result<Vec<(String, String)>, StoreError> {
         let select = "SELECT agency, dataset FROM withdrawal WHERE noted = 0 LIMIT $1";
         query_as(select).bind(AT_ONCE).fetch_all(&self.pool).await
@@ -126,7 +126,7 @@ impl Store {
         Ok(all.into_iter().collect())
     }
 
-    /// Jobs that wait or train, and that nobody holds back.
+    /// Returns the unfinished jobs that are not on hold.
     pub async fn unheld_jobs(&self) -> Result<Vec<JobStanding>, StoreError> {
         let select = "SELECT job.id, job.state, job.reason, job.reason_code, job.progress
              FROM job LEFT JOIN arrangement ON arrangement.job = job.id
@@ -134,8 +134,7 @@ impl Store {
         each(&query(select).fetch_all(&self.pool).await?, standing)
     }
 
-    /// Member, beginning and end, in Unix seconds, of the certificates that are valid at `now`, the one that ends last at
-    /// the end.
+    /// Returns the member, issue time and expiry (Unix seconds) of each certificate valid at `now`, ordered by expiry.
     pub async fn valid_certificates(
         &self,
         now: i64,

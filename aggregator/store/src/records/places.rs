@@ -1,4 +1,4 @@
-//! The aggregator's own record piece by piece, and how far each who follows it has come.
+//! Paged reads of the audit log, and each notification target's cursor in it.
 
 use std::collections::BTreeMap;
 
@@ -7,26 +7,26 @@ use crate::model::StoreError;
 use crate::sql::{query, query_as, query_scalar};
 
 impl Store {
-    /// How many lines the record has.
+    /// Returns the number of audit log entries.
     pub async fn own_length(&self) -> Result<u64, StoreError> {
         let select = "SELECT coalesce(max(sequence), -1) + 1 FROM own_record";
         query_scalar(select).fetch_one(&self.pool).await
     }
 
-    /// So many lines at most from the number `first` on.
+    /// Returns up to `limit` audit log entries, starting at sequence number `first`.
     pub async fn own_lines_from(&self, first: u64, most: u32) -> Result<Vec<String>, StoreError> {
         let select = "SELECT line FROM own_record WHERE sequence >= $1 ORDER BY sequence LIMIT $2";
         query_scalar(select).bind(first).bind(most).fetch_all(&self.pool).await
     }
 
-    /// The number of the next line for each target.
+    /// Returns each target's cursor: the sequence number of its next entry.
     pub async fn follow_places(&self) -> Result<BTreeMap<String, u64>, StoreError> {
         let select = query_as("SELECT target, place FROM follow_place");
         let rows: Vec<(String, u64)> = select.fetch_all(&self.pool).await?;
         Ok(rows.into_iter().collect())
     }
 
-    /// Keeps a target's place, or forgets it.
+    /// Stores a target's cursor, or deletes it for `None`.
     pub async fn set_follow_place(
         &self,
         target: &str,

@@ -1,7 +1,7 @@
-//! The schema of the aggregator's database, in the steps that brought it about.
+//! The schema migrations of the aggregator's database.
 //!
-//! From number 100 on a step serves both databases. Its types are `TEXT`, `INTEGER` and `BLOB`, in capitals; a new table
-//! may say `BIGINT`, too, and has a primary key of columns that are `NOT NULL`.
+//! From number 100 on, each migration serves both SQLite and PostgreSQL. It must use the types `TEXT`, `INTEGER` and
+//! `BLOB`, in capitals. A new table may also use `BIGINT`, and needs a primary key of `NOT NULL` columns.
 
 mod server;
 
@@ -10,7 +10,7 @@ use tributary_daemon::database;
 
 pub(crate) use server::of_server;
 
-/// Number, name and statements of each step, as in `migrations/`. A step of a published version never changes.
+/// Number, name and SQL of each migration in `migrations/`. A released migration never changes.
 pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (1, "initial", include_str!("../../migrations/0001_initial.sql")),
     (10, "identity", include_str!("../../migrations/0010_identity.sql")),

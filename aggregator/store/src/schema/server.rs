@@ -1,14 +1,14 @@
-//! The same schema for PostgreSQL: a base, and the steps after it in the server's types.
+//! The PostgreSQL schema: a baseline, followed by the shared migrations with their types translated.
 
 use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::{AssertSqlSafe, SqlSafeStr as _};
 
 use super::STEPS;
 
-/// What the steps up to its number have made of a file.
+/// The baseline, equivalent to the SQLite migrations up to its number.
 const BASE: (i64, &str, &str) = (98, "base", include_str!("base.sql"));
 
-/// Texts are ordered by their bytes, as in a file, whatever the database's locale; and every integer has 64 bits.
+/// Type translations. As in SQLite, text sorts bytewise regardless of locale, and integers have 64 bits.
 const TYPES: [(&str, &str); 3] =
     [(" TEXT", " TEXT COLLATE \"C\""), (" BLOB", " BYTEA"), (" INTEGER", " BIGINT")];
 

@@ -1,9 +1,10 @@
-//! Statements that are written once and run on SQLite or on PostgreSQL.
+//! A thin layer that runs the same SQL on SQLite and PostgreSQL.
 //!
-//! They say `$1`, `ON CONFLICT` and flags as integers. `instr` is there on both, and `rowid` in `job` and `study`. A sum
-//! of a column needs `CAST(.. AS BIGINT)`, and an error ends its transaction. Values are integers, texts and bytes.
+//! Statements use `$1` placeholders, `ON CONFLICT`, and integers for flags. Both databases have `instr`, and `rowid` in
+//! `job` and `study`. A column's sum needs `CAST(.. AS BIGINT)`, and an error aborts its transaction. Values are
+//! integers, text and bytes.
 //!
-//! Must not know: any table.
+//! This module is independent of the schema.
 
 mod pool;
 pub(crate) mod postgres;
@@ -20,7 +21,7 @@ pub(crate) use value::{FromValue, ToValue, Value};
 
 use crate::model::StoreError;
 
-/// What the database will answer.
+/// The boxed future of a database operation.
 pub(crate) type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
 
 /// A statement with its values, whose rows become `T`.
@@ -30,35 +31,35 @@ pub(crate) struct Query<T = Row> {
     read: fn(Row) -> Result<T, StoreError>,
 }
 
-/// What a statement has changed.
+/// The number of rows that a statement changed.
 pub(crate) struct Done(u64);
 
-/// What goes to the database.
+/// SQL text with its bound values.
 struct Statement {
-    /// Never with anything from outside in it.
+    /// The SQL, which must never contain external input.
     text: Cow<'static, str>,
     values: Vec<Value>,
     wants_rows: bool,
 }
 
-/// What comes back: rows if they are wanted, else how many were changed.
+/// A statement's result: its rows if requested, and otherwise the number of changed rows.
 #[derive(Default)]
 struct Answer {
     rows: Vec<Row>,
     changed: u64,
 }
 
-/// A statement whose rows stay as they are.
+/// Creates a query that returns raw rows.
 pub(crate) fn query(text: impl Into<Cow<'static, str>>) -> Query {
     Query::new(text.into(), Ok)
 }
 
-/// A statement of whose rows the first column is wanted.
+/// Creates a query that returns each row's first column.
 pub(crate) fn query_scalar<T: FromValue>(text: impl Into<Cow<'static, str>>) -> Query<T> {
     Query::new(text.into(), |row| row.try_get(0))
 }
 
-/// A statement whose rows become tuples.
+/// Creates a query that returns rows as tuples.
 pub(crate) fn query_as<T: FromRow>(text: impl Into<Cow<'static, str>>) -> Query<T> {
     Query::new(text.into(), |row| T::from_row(&row))
 }
@@ -68,13 +69,13 @@ impl<T> Query<T> {
         Self { statement: Statement { text, values: Vec::new(), wants_rows: true }, read }
     }
 
-    /// With the value of the next `$n`.
+    /// Binds the next `$n` placeholder.
     pub(crate) fn bind(mut self, value: impl ToValue) -> Self {
         self.statement.values.push(value.into_value());
         self
     }
 
-    /// With the values of the next ones.
+    /// Binds the next placeholders in order.
     pub(crate) fn bind_all(mut self, values: Vec<Value>) -> Self {
         self.statement.values.extend(values);
         self
@@ -92,7 +93,7 @@ impl<T: Send + 'static> Query<T> {
         Box::pin(async move { answer.await?.rows.into_iter().map(read).collect() })
     }
 
-    /// The first row of a statement that has few.
+    /// Returns the first row, if any. All rows are fetched, so the result should be small.
     pub(crate) fn fetch_optional<'a>(self, on: impl Into<On<'a>>) -> Pending<'a, Option<T>> {
         let rows = self.fetch_all(on);
         Box::pin(async move { Ok(rows.await?.into_iter().next()) })

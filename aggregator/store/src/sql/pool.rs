@@ -1,8 +1,8 @@
-//! Connections to either database, and who waits for whom.
+//! Connection pools and locking for both databases.
 //!
-//! SQLite has one writer at a time. On PostgreSQL a *write lock* does the same for all processes: [`Pool::begin`] takes
-//! it, and so does every statement outside a transaction that is no `SELECT`. So what reads and then writes is as safe
-//! there. Only [`Pool::begin_rows`] goes past it.
+//! SQLite has one writer at a time. On PostgreSQL a *write lock* gives the same guarantee across processes:
+//! [`Pool::begin`] takes it, as does every statement outside a transaction other than `SELECT`. Read-then-write
+//! transactions are therefore equally safe on both. Only [`Pool::begin_rows`] bypasses the lock.
 
 use std::sync::Arc;
 
@@ -19,32 +19,32 @@ pub(crate) enum Pool {
     Postgres(Arc<postgres::Connections>),
 }
 
-/// Taken back when it is dropped. A server ends one that is left alone for ten seconds.
+/// A transaction, rolled back when dropped. PostgreSQL aborts a write transaction that is idle for ten seconds.
 pub(crate) enum Transaction {
     Sqlite(sqlx::Transaction<'static, Sqlite>),
     Postgres(postgres::Lent),
 }
 
-/// Where a statement runs.
+/// The pool or transaction on which a statement runs.
 pub(crate) enum On<'a> {
     Pool(&'a Pool),
     Transaction(&'a mut Transaction),
 }
 
 impl Pool {
-    /// A transaction that has the write lock from its start, so that it cannot fail halfway for it.
+    /// Begins a transaction that takes the write lock immediately, so that it cannot fail on the lock midway.
     pub(crate) fn begin(&self) -> Pending<'_, Transaction> {
         self.begin_as(Begin::Locked)
     }
 
-    /// A transaction that writes, and on a server waits only for those that change the same rows. It begins with an
-    /// `UPDATE` of the row that stands for all it does, as a step does with its job's: that row is locked until the
-    /// end, which for a large model is many seconds away.
+    /// Begins a write transaction that uses only row locks on PostgreSQL. It must start with an `UPDATE` of the row
+    /// that guards its changes, such as the job's row for a step. That row stays locked until the end, which takes many
+    /// seconds for a large model.
     pub(crate) fn begin_rows(&self) -> Pending<'_, Transaction> {
         self.begin_as(Begin::Rows)
     }
 
-    /// A transaction whose statements all see one moment, and for which nobody waits.
+    /// Begins a read-only snapshot transaction, which blocks no writer.
     pub(crate) fn begin_reading(&self) -> Pending<'_, Transaction> {
         self.begin_as(Begin::Reading)
     }
@@ -87,7 +87,7 @@ impl Pool {
 
 impl Transaction {
     /// # Errors
-    /// [`StoreError::AnswerLost`] is the one after which it may have been stored.
+    /// Only after [`StoreError::AnswerLost`] may the transaction have been committed.
     pub(crate) fn commit(self) -> Pending<'static, ()> {
         Box::pin(async move {
             match self {

@@ -1,4 +1,4 @@
-//! From the databases' rows to the store's.
+//! Decodes rows of either database.
 
 use sqlx::postgres::PgRow;
 use sqlx::sqlite::SqliteRow;
@@ -56,7 +56,7 @@ impl Column for &str {
     }
 }
 
-/// For the tuple of these types, and for all shorter ones.
+/// Implements `FromRow` for the tuple of these types and all shorter ones.
 macro_rules! from_row {
     () => {};
     ($first:ident $($others:ident)*) => {
@@ -73,7 +73,7 @@ macro_rules! from_row {
 
 from_row!(A B C D E F G H I J K L);
 
-/// What `make` makes of each row's columns, which it takes as a tuple.
+/// Decodes each row as a tuple and maps it with `make`.
 pub(crate) fn each<C: FromRow, T>(
     rows: &[Row],
     make: impl Fn(C) -> Result<T, StoreError>,
@@ -81,7 +81,7 @@ pub(crate) fn each<C: FromRow, T>(
     rows.iter().map(|row| make(C::from_row(row)?)).collect()
 }
 
-/// A key, hash or signature in its length.
+/// Converts a key, hash or signature to a fixed-size array.
 pub(crate) fn array<const N: usize>(
     bytes: Vec<u8>,
     column: &'static str,

@@ -13,7 +13,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Row as _, TypeInfo as _, ValueRef as 
 
 use super::{Answer, Row, Statement, Value};
 
-/// How long a write waits for another program's: a step of the largest model has some gigabytes.
+/// Maximum wait for another process's write. One step of the largest model writes several gigabytes.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(crate) fn options(path: &Path) -> SqliteConnectOptions {
@@ -29,7 +29,7 @@ pub(crate) fn options(path: &Path) -> SqliteConnectOptions {
 pub(crate) async fn open(options: SqliteConnectOptions) -> Result<SqlitePool, sqlx::Error> {
     let pool = SqlitePoolOptions::new().max_connections(4).after_release(|connection, _| {
         Box::pin(async move {
-            // On a full disk SQLite takes a transaction back by itself, and sqlx believes to be in it for ever.
+            // On a full disk SQLite rolls back by itself, but sqlx would treat the transaction as open forever.
             connection.ping().await?;
             Ok(!connection.is_in_transaction())
         })
@@ -68,7 +68,7 @@ pub(super) async fn run(
     Ok(answer)
 }
 
-/// NULL has the kind that its column was declared with.
+/// Decodes a column. NULL takes the column's declared type.
 pub(super) fn value(row: &SqliteRow, number: usize) -> Result<Value, sqlx::Error> {
     let kind = row.try_get_raw(number)?.type_info().into_owned();
     Ok(match kind.name() {

@@ -1,6 +1,6 @@
-//! The three kinds of values that both databases keep alike.
+//! The three value types that both databases store identically.
 
-/// A value of a column. NULL has a kind, too: PostgreSQL asks for it.
+/// A column value. NULL is typed, because PostgreSQL requires that.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Value {
     Integer(Option<i64>),
@@ -14,15 +14,15 @@ impl Value {
     }
 }
 
-/// What can be given to a statement.
+/// A type that can be bound to a statement.
 pub(crate) trait ToValue {
-    /// NULL of its kind.
+    /// The NULL of this type.
     const NULL: Value;
 
     fn into_value(self) -> Value;
 }
 
-/// What can be taken from a column.
+/// A type that can be decoded from a column.
 pub(crate) trait FromValue: Sized {
     /// `None` if it is of another kind, out of range or NULL.
     fn from_value(value: Value) -> Option<Self>;
@@ -44,7 +44,7 @@ to_value!(Integer: i64, i32, u32, bool);
 to_value!(Text: String, &str);
 to_value!(Bytes: Vec<u8>, &[u8]);
 
-/// Both databases have signed integers alone: what is above the largest is kept as that.
+/// Both databases have only signed integers, so larger values saturate at `i64::MAX`.
 impl ToValue for u64 {
     const NULL: Value = Value::Integer(None);
 

@@ -1,6 +1,6 @@
-//! What is looked at before a database's schema is touched: whose state it is, whether that has moved, and who serves it.
+//! Checks before a migration: which federation owns the state, whether it has moved, and which processes serve it.
 //!
-//! The schema may be of any version, so later steps leave the columns alone that are read here.
+//! These checks run on any schema version, so migrations must not change the columns read here.
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -10,10 +10,10 @@ use crate::model::StoreError;
 use crate::schema;
 use crate::sql::{Pool, query, query_as, query_scalar};
 
-/// Whose state a database may hold, by the federation's public key.
+/// The federation, by public key, whose state a database may hold.
 #[derive(Clone, Copy)]
 pub(super) enum Expected<'a> {
-    /// A file belongs to its directory.
+    /// Any federation, because an SQLite file belongs to its data directory.
     Any,
     Own(&'a [u8; 32]),
     OwnOrNone(&'a [u8; 32]),
@@ -21,7 +21,7 @@ pub(super) enum Expected<'a> {
 }
 
 impl Store {
-    /// Itself with the schema of this software. One that is refused is closed, and as it was.
+    /// Checks and migrates the database. A rejected database is closed unchanged.
     pub(super) async fn admitted(self, expected: Expected<'_>) -> Result<Self, StoreError> {
         let migrated = self.migrate(expected).await;
         if migrated.is_err() {
@@ -30,15 +30,15 @@ impl Store {
         migrated.map(|()| self)
     }
 
-    /// Changes nothing.
+    /// Checks the federation and the moved mark, without changing anything.
     pub(super) async fn check(&self, expected: Expected<'_>) -> Result<(), StoreError> {
         self.check_federation(expected).await?;
         let Some((destination, at)) = self.moved().await? else { return Ok(()) };
         let at =
             OffsetDateTime::from_unix_timestamp(at).ok().and_then(|at| at.format(&Rfc3339).ok());
         Err(self.unfit(format!(
-            "its state has moved to {destination} at {}: name that under [store] in aggregator.toml. To go on from \
-             here instead, and lose all that was done there, revocations too: `aggregator store reopen`",
+            "its state has moved to {destination} at {}: name that under [store] in aggregator.toml. To continue \
+             from here instead, and lose all that was done there, revocations too: `aggregator store reopen`",
             at.unwrap_or_default()
         )))
     }
@@ -61,7 +61,7 @@ impl Store {
         }
     }
 
-    /// Takes the mark away, and closes; returns where the state had moved to.
+    /// Clears the moved mark, closes the store, and returns the former destination.
     pub(super) async fn unmark_moved(
         self,
         expected: Expected<'_>,
@@ -92,7 +92,7 @@ impl Store {
         }
     }
 
-    /// Where to, and when: Unix seconds.
+    /// Returns the destination and Unix time of the state's move, if it has moved.
     async fn moved(&self) -> Result<Option<(String, i64)>, StoreError> {
         if !self.has_table("moved").await? {
             return Ok(None);
@@ -100,7 +100,7 @@ impl Store {
         query_as("SELECT destination, at FROM moved").fetch_optional(&self.pool).await
     }
 
-    /// The schema does not change under processes whose leases hold.
+    /// Refuses to migrate while older processes hold leases.
     async fn refuse_older_processes(&self) -> Result<(), StoreError> {
         if !self.has_table("process").await? {
             return Ok(());
@@ -109,7 +109,7 @@ impl Store {
         let serving = format!(
             "SELECT name || ' (version ' || software || ')' FROM process WHERE until > {clock} ORDER BY name"
         );
-        // Before the steps: one of this version has taken those by the time it has a lease.
+        // Read leases first: a process of this version migrates before it takes a lease.
         let serving = query_scalar::<String>(serving).fetch_all(&self.pool).await?;
         let taken = query_scalar::<i64>("SELECT version FROM _sqlx_migrations");
         let taken = taken.fetch_all(&self.pool).await?;
@@ -140,7 +140,7 @@ mod tests {
     use crate::jobs::owners::tests::{LONG, process};
     use crate::testing::{KEY, database, on_both};
 
-    /// As a version has left it that lacks one step.
+    /// Makes the database look like that of a version with one migration fewer.
     async fn make_older(store: &Store) {
         for undo in [
             "DROP TABLE object",

@@ -1,4 +1,4 @@
-//! The store in a file.
+//! Tests of the store on SQLite.
 
 use sqlx::sqlite::{SqliteConnectOptions, SqlitePoolOptions};
 use tributary_daemon::database;
@@ -52,7 +52,7 @@ async fn a_full_disk_is_named_with_its_folder_and_passes_where_a_wrong_step_does
     }
     small.commit("j", &Commit::default()).await.unwrap();
     store.commit("j", &sum(1 << 20)).await.unwrap();
-    // The same round again is a defect of that job, and nobody else's trouble.
+    // A duplicate round is an error of that job only, not a store outage.
     let twice = store.commit("j", &sum(1)).await.unwrap_err();
     assert_eq!(twice.failure_cause(), FailureCause::Operation);
 }

@@ -1,4 +1,4 @@
-//! The store itself: opening it on a file or on a server.
+//! Opens the store on an SQLite file or a PostgreSQL server.
 
 mod admission;
 #[cfg(test)]
@@ -19,15 +19,15 @@ use crate::sql::{Pool, query, query_scalar, sqlite};
 use crate::values::objects::Objects;
 use crate::values::piecewise::PIECE;
 
-/// Everything the aggregator must not forget. Each call is one transaction: durable when it returns `Ok`, without effect
-/// when it returns `Err`, but for [`StoreError::AnswerLost`].
+/// The aggregator's durable state. Each call is one transaction: durable when it returns `Ok`, and without effect when
+/// it returns `Err`, except for [`StoreError::AnswerLost`].
 #[derive(Debug, Clone)]
 pub struct Store {
     pub(crate) pool: Pool,
     pub(crate) folder: PathBuf,
-    /// Longest piece of a large value, bytes.
+    /// Maximum size of one piece of a large value, in bytes.
     pub(crate) piece: usize,
-    /// Where large values are written, if not into the database.
+    /// The object store for large values. Without one, they are stored in the database.
     pub(crate) objects: Option<Objects>,
 }
 
@@ -39,7 +39,7 @@ impl Store {
     /// serves it.
     pub async fn open(path: &Path) -> Result<Self, StoreError> {
         let first = Self::on_file(path).await?.admitted(Expected::Any).await?;
-        // A connection that has seen the earlier schema would take `SELECT *` for its columns.
+        // Reconnect, because a connection that saw the old schema would expand `SELECT *` to the old columns.
         let fresh = Self::on_file(path).await;
         first.close().await;
         fresh
@@ -73,12 +73,12 @@ impl Store {
         let claim =
             "INSERT INTO federation (one, signing_key) VALUES (1, $1) ON CONFLICT DO NOTHING";
         query(claim).bind(signing_key).execute(&store.pool).await?;
-        // Another federation may have been quicker.
+        // Another federation may have claimed the database first.
         store.check_federation(Expected::Own(signing_key)).await?;
         Ok(store)
     }
 
-    /// Looks whether [`Store::connect`] would find a state, and changes nothing.
+    /// Checks whether [`Store::connect`] would find a state, without changing anything.
     ///
     /// # Errors
     /// As [`Store::connect`].
@@ -109,7 +109,7 @@ impl Store {
         checked
     }
 
-    /// Lets a state in a file be opened again that has moved; returns where it had moved to.
+    /// Clears the moved mark of an SQLite state, and returns the destination that it had moved to.
     ///
     /// # Errors
     /// From the database.
@@ -117,7 +117,7 @@ impl Store {
         Self::on_file(path).await?.unmark_moved(Expected::Any).await
     }
 
-    /// The same on a server.
+    /// Clears the moved mark of a PostgreSQL state, and returns the destination that it had moved to.
     ///
     /// # Errors
     /// If the server is away or refuses, or the database holds no state of this federation.
@@ -134,12 +134,12 @@ impl Store {
         matches!(self.pool, Pool::Postgres(_))
     }
 
-    /// The folder of the file, and of scratch files: what is wrong with that disk is wrong with the store.
+    /// Returns the directory of the SQLite file and scratch files. A fault of its disk is a fault of the store.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// The database, for people.
+    /// Returns the database's display name.
     #[must_use]
     pub fn name(&self) -> String {
         match &self.pool {
@@ -148,7 +148,7 @@ impl Store {
         }
     }
 
-    /// Why the server would take nothing now, as far as asking tells; `None` for a file.
+    /// Returns an error if the PostgreSQL server is unreachable or read-only. Always `None` with SQLite.
     pub async fn server_problem(&self) -> Option<StoreError> {
         if !self.is_shared() {
             return None;
@@ -159,12 +159,12 @@ impl Store {
         select.fetch_one(&self.pool).await.map_or_else(Some, |is| is.then_some(read_only))
     }
 
-    /// Why the database takes nothing now, in words for every member, which name no place. No process can report that
-    /// as an [`Outage`](crate::Outage).
+    /// Returns why the database rejects writes, without paths or addresses so that any member may see it. No process
+    /// can store this as an [`Outage`](crate::Outage).
     pub(crate) async fn obstacle(&self) -> Option<String> {
         let disk = if self.is_shared() { None } else { disk::problem(&self.folder) };
         let disk = disk.map(|problem| problem.cause);
-        // A command may run as somebody who may not write where the service does.
+        // A command may run as a user who lacks the service's write permissions.
         if let Some(cause) = disk.filter(|cause| *cause != DiskCause::Denied) {
             return Some(cause.to_string());
         }
@@ -186,19 +186,19 @@ impl Store {
         self.pool.close().await;
     }
 
-    /// A database without a state, with its tables.
+    /// Connects to a database without a state and creates its tables.
     pub(crate) async fn attach(server: &Server, folder: &Path) -> Result<Self, StoreError> {
         Self::on_server(server, folder).await?.admitted(Expected::Empty).await
     }
 
-    /// As it is found.
+    /// Opens an SQLite file without checks or migrations.
     pub(crate) async fn on_file(path: &Path) -> Result<Self, StoreError> {
         let folder = path.parent().unwrap_or(Path::new("")).to_owned();
         let pool = Pool::Sqlite(sqlite::open(sqlite::options(path)).await?);
         Ok(Self { pool, folder, piece: PIECE, objects: None })
     }
 
-    /// As it is found.
+    /// Connects to PostgreSQL without checks or migrations.
     async fn on_server(server: &Server, folder: &Path) -> Result<Self, StoreError> {
         let pool = Pool::Postgres(Arc::new(Connections::open(server).await?));
         Ok(Self { pool, folder: folder.to_owned(), piece: PIECE, objects: None })

@@ -1,4 +1,4 @@
-//! What only a server can do or suffer: several processes, locks, and being away.
+//! Tests specific to PostgreSQL: several processes, locks and outages.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::*;
 use crate::testing::{KEY, database, on_both};
 use crate::{Commit, JobState, NewCertificate, StoredStudy};
 
-/// So many processes that start at the same moment on an empty database.
+/// Opens `count` stores concurrently on an empty database.
 async fn processes(postgres: &Postgres, count: usize) -> Vec<Store> {
     let (server, mut starting) = (database(postgres), JoinSet::new());
     for _ in 0..count {
@@ -70,7 +70,7 @@ async fn a_step_waits_for_no_other_job_and_a_frozen_process_loses_its_locks() {
     let mut held = frozen.pool.begin().await.unwrap();
     query("UPDATE job SET reason = 'late' WHERE id = 'a'").execute(&mut held).await.unwrap();
     other.commit("b", &line(0, "goes on")).await.unwrap();
-    // Still alive, so that step has not waited for its end.
+    // The transaction is still open, so the step did not wait for it.
     let patience = "SELECT current_setting('idle_in_transaction_session_timeout')";
     assert_eq!(query_scalar::<String>(patience).fetch_one(&mut held).await.unwrap(), "10s");
     let sooner = "SET LOCAL idle_in_transaction_session_timeout = '300ms'";
@@ -139,7 +139,8 @@ async fn a_server_that_is_away_or_full_is_named_and_waited_for() {
     assert_eq!(store.record("j").await.unwrap(), ["a", "b"]);
 }
 
-/// A way to a server that passes the next `COMMIT` on and ends in the place of its answer, each time that it is `armed`.
+/// Starts a proxy that, whenever it is `armed`, forwards the next `COMMIT` and disconnects instead of returning the
+/// response.
 async fn losing(socket: PathBuf, armed: Arc<AtomicBool>) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();

@@ -1,4 +1,4 @@
-//! Reading large values: whole, or part by part for whoever hands them on.
+//! Reads large values, whole or in parts for streaming.
 
 use crate::Store;
 use crate::model::{CertifiedState, StoreError};
@@ -15,7 +15,7 @@ pub enum LargeValue {
 }
 
 impl LargeValue {
-    /// Its name among the values in pieces.
+    /// Returns the value's key in the `piece` and `object` tables.
     pub(crate) fn name(self) -> String {
         match self {
             Self::Sum(round) => format!("sum {round}"),
@@ -23,7 +23,7 @@ impl LargeValue {
         }
     }
 
-    /// Asks for its first piece, or a `function` of it.
+    /// Builds the query for the first piece, or for an SQL `function` of it.
     fn first<T: FromValue>(self, job: &str, function: &'static str) -> Query<T> {
         match self {
             Self::Sum(round) => {
@@ -37,7 +37,7 @@ impl LargeValue {
         }
     }
 
-    /// Asks for a piece, counted from 0.
+    /// Builds the query for the 0-based piece `number`.
     pub(crate) fn piece(self, job: &str, number: u32) -> Query<Vec<u8>> {
         if number == 0 {
             return self.first(job, "");
@@ -48,13 +48,13 @@ impl LargeValue {
 }
 
 impl Store {
-    /// Bytes of a value; `None` if there is none.
+    /// Returns a value's size in bytes, or `None` if it does not exist.
     pub async fn size(&self, job: &str, value: LargeValue) -> Result<Option<u64>, StoreError> {
         size(&mut self.pool.begin_reading().await?, job, value).await
     }
 
-    /// A part of it, counted from 0: some megabytes, or all of what an early version wrote in one piece (1 GB at
-    /// most). `None` behind the last.
+    /// Returns the 0-based part `number` of a value, or `None` after the last. A part has at most a few megabytes, or
+    /// up to 1 GB if an early version wrote the value whole.
     pub async fn part(
         &self,
         job: &str,
@@ -98,7 +98,7 @@ impl Store {
 
     /// The newest certified state.
     pub async fn state(&self, job: &str) -> Result<Option<CertifiedState>, StoreError> {
-        // One moment: the next step takes the place of column and pieces.
+        // Read from one snapshot, because the next step replaces the column and the pieces.
         let mut tx = self.pool.begin_reading().await?;
         let select =
             query_as::<(u32, Vec<u8>)>("SELECT round, certificate FROM state WHERE job = $1");
@@ -109,7 +109,7 @@ impl Store {
         Ok(bytes.map(|bytes| CertifiedState { round, bytes, certificate }))
     }
 
-    /// One further piece at a time is in memory beside it.
+    /// Reads a whole value, holding at most one additional piece in memory.
     async fn whole(
         &self,
         mut tx: Transaction,

@@ -9,15 +9,15 @@ use crate::model::StoreError;
 use crate::sql::{Query, Transaction, query};
 use crate::values::object_rows::Object;
 
-/// Longest piece, bytes. On its way into the file it is in memory three times.
+/// Maximum piece size in bytes. Three copies of a piece are in memory while it is written.
 pub(crate) const PIECE: usize = 512 << 10;
 
-/// Bytes that can be read piece by piece, and again.
+/// Bytes that can be read repeatedly, piece by piece.
 pub trait PiecewiseValue: Sync {
-    /// How many there are.
+    /// Returns the size in bytes.
     fn size(&self) -> usize;
 
-    /// Fills `into` with those from `first` on.
+    /// Fills `into` with the bytes starting at offset `first`.
     ///
     /// # Errors
     /// If they cannot be read.
@@ -34,8 +34,8 @@ impl PiecewiseValue for Vec<u8> {
     }
 }
 
-/// Puts a value in the place of what was there under `what`: its `objects` if it has been written as such, else its pieces
-/// of `piece` bytes but the first. Returns what is for the column.
+/// Replaces the value stored under `what`. Records its `objects` if it was uploaded, and otherwise stores all pieces of
+/// `piece` bytes except the first. Returns the bytes for the value's own column.
 pub(crate) async fn write(
     to: &mut Transaction,
     (job, what): (&str, &str),
@@ -78,7 +78,7 @@ fn insert((job, what): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
     insert.bind(job).bind(what).bind(number).bind(bytes)
 }
 
-/// So many bytes at most, from `first` on.
+/// Reads up to `max_bytes` bytes starting at offset `first`.
 pub(crate) fn read(
     value: &impl PiecewiseValue,
     first: usize,
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
     use crate::{CertifiedState, Commit, FailureCause};
 
-    /// Its third piece is lost.
+    /// A value whose third piece cannot be read.
     struct Damaged;
 
     impl PiecewiseValue for Damaged {

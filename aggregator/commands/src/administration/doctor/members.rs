@@ -9,7 +9,7 @@ use tributary_value::calendar::utc;
 use super::Examination;
 use crate::administration::status;
 
-/// No sum over fewer agencies is opened.
+/// Minimum number of agencies in a sum that can be unmasked.
 const MIN_AGENCIES: usize = 3;
 
 /// Only a node can see its policy, stewards and pinned keys.
@@ -34,7 +34,7 @@ impl Examination<'_> {
             let until = utc(expires_at);
             if expires_at < self.now {
                 let message = format!(
-                    "the invitation of {member} expired unused at {until}; `aggregator node revoke {member}` gives it up"
+                    "the invitation of {member} expired unused at {until}; `aggregator node revoke {member}` withdraws it"
                 );
                 report.problem("expired-invitation", message, invite_again(&member)).about(&member);
             } else {
@@ -62,7 +62,7 @@ impl Examination<'_> {
                 report.problem("certificate", message, invite_again(agency)).about(agency);
             } else if is_served && !connected.contains(agency) {
                 let message =
-                    format!("{agency} is not connected; the cause shows on its own machine");
+                    format!("{agency} is not connected; check the cause on the agency's machine");
                 report.problem("connection", message, NODE_DOCTOR).about(agency);
             } else if is_served && !offering.contains(agency) {
                 let message = format!("{agency} has to register a dataset");
@@ -84,7 +84,7 @@ impl Examination<'_> {
         {
             let fix = self.command("invite --researcher NAME");
             report
-                .note("people", "no person has a role, so work is possible only on this machine")
+                .note("people", "no user has a role, so commands work only on this machine")
                 .fix(fix);
         }
         report
@@ -100,7 +100,7 @@ fn check_offers(report: &mut Report, offered: &[Offered], agencies: usize) {
         holders.entry(dataset).or_default().push(agency);
         if card.is_none() {
             let message =
-                format!("{agency} has to publish a card for {dataset}, or questions leave it out");
+                format!("{agency} has to publish a card for {dataset}, or queries will exclude it");
             let fix = format!("agency-node dataset card {dataset} --set CARD");
             report.problem("card", message, fix).about(format!("{agency}/{dataset}"));
         }

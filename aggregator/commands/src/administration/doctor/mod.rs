@@ -106,7 +106,7 @@ impl Examination<'_> {
                 config.sign_in.as_ref().and_then(|settings| settings.client_secret_file.as_ref());
             let secret = secret.map(|file| format!(" {}", quoted(dir.path().join(file))));
             let fix = edit(&dir.config_file()) + &secret.unwrap_or_default();
-            report.problem("sign-in", format!("nobody can sign in: {why}"), fix);
+            report.problem("sign-in", format!("sign-in is unavailable: {why}"), fix);
         }
     }
 
@@ -132,7 +132,7 @@ impl Examination<'_> {
             store.certificates().await?.iter().map(|certificate| certificate.issued_at).max();
         if let Some(issued) = newest.filter(|issued| *issued > self.now + CLOCK_TOLERANCE) {
             let message = format!(
-                "the clock says {}, but a certificate was issued at {}",
+                "the clock shows {}, but a certificate was issued at {}",
                 utc(self.now),
                 utc(issued)
             );
@@ -165,7 +165,7 @@ impl Examination<'_> {
                 report.problem("certificate", message, fix).about(subject);
             } else if is_due {
                 let message = format!(
-                    "the certificate of {holder} ends at {}; its holder has to renew it",
+                    "the certificate of {holder} expires at {}; its holder has to renew it",
                     utc(ends)
                 );
                 report.note("certificate", message).about(subject).fix(fix);

@@ -25,10 +25,10 @@ pub struct RemoteAnalysis<R: Args> {
     options: Options,
     #[command(flatten)]
     target: TargetArgs,
-    /// Ask under this study (its hash, or the beginning of it): the agencies that have approved it.
+    /// Run under this study (its hash or a prefix), at the agencies that have approved it.
     #[arg(long)]
     study: Option<String>,
-    /// Ask in this project, or `none`. The default is your only project that has the dataset.
+    /// Run in this project, or `none`. The default is your only project that has the dataset.
     #[arg(long)]
     project: Option<String>,
     /// Run an analysis again, at the full cost. Without this option a repeated analysis gets the stored sums, at no cost.
@@ -81,7 +81,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
             super::warn(&mixed_units(&spec, &entries));
             schema.agencies.retain(|(name, _)| there.contains(name));
             let query =
-                spec.query.as_ref().ok_or_else(|| anyhow::anyhow!("the job asks nothing"))?;
+                spec.query.as_ref().ok_or_else(|| anyhow::anyhow!("the job contains no query"))?;
             return Finished::from_plan(question, &schema, query, Some(&plan));
         }
         let Received { answered, is_stored, all } =
@@ -89,7 +89,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         schema.agencies.retain(|(name, _)| answered.spec().agencies.contains(name));
         let ending = if is_stored {
             format!(
-                "{}: the stored sums of {}, at no further cost. --again asks again.",
+                "{}: the stored sums of {}, at no further cost. --again reruns the analysis.",
                 answered.job,
                 answered.day()
             )
@@ -120,7 +120,7 @@ pub(super) fn finish(
     let job = &answered.job;
     let AnswerContent::Analysis(outcome) = &answered.content else {
         anyhow::bail!(
-            "{job} is a question in SQL: `aggregator query --job {job}` shows its answer"
+            "{job} is an SQL query: `aggregator query --job {job}` shows its answer"
         );
     };
     let mut report = report(outcome).map_err(|error| {

@@ -1,4 +1,4 @@
-//! From a question to its answer: submitted, followed, and believed for its certificate alone.
+//! Submits a query, waits for it, and computes the answer from its verified evidence.
 
 use std::collections::BTreeSet;
 use std::process::exit;
@@ -17,17 +17,18 @@ use crate::client::{Client, note_default_project};
 /// Exit code of a program that was interrupted.
 const INTERRUPTED: i32 = 130;
 
-/// An answer, and how it came.
+/// A query's answer and its origin.
 pub(super) struct Received {
     pub(super) answered: Answered,
-    /// Whether it was there already.
+    /// Whether the answer was reused from an earlier query.
     pub(super) is_stored: bool,
-    /// Agencies that have the table.
+    /// The number of agencies that have the table.
     pub(super) all: usize,
 }
 
-/// Asks, or finds the answer of the same question. An agency that refuses, or is not there any more, is left out, and the
-/// question goes to the others: nobody has paid by then. `at` is the option that leads other commands there.
+/// Runs a query, or reuses the answer of an identical one. If an agency refuses or disconnects, the query is
+/// resubmitted without it; no budget has been charged at that point. `target_option` selects this aggregator in
+/// suggested commands.
 pub(super) async fn ask(
     client: &mut Client,
     at: &str,
@@ -51,7 +52,7 @@ pub(super) async fn ask(
             }
             ensure!(
                 is_earlier,
-                "{id} asked something else than what was submitted: tell the agencies"
+                "{id} differs from the query that was submitted: tell the agencies"
             );
             continue;
         };
@@ -99,7 +100,7 @@ impl QueryBackend for Backend<'_> {
         self.client.jobs().await
     }
 
-    /// A client does not rely on the aggregator's word: [`ask`] compares the specification in the verified evidence.
+    /// The client does not trust the aggregator here: [`ask`] compares the specification in the verified evidence.
     async fn has_spec(&mut self, _: &str, _: &JobSpec) -> anyhow::Result<bool> {
         Ok(true)
     }
@@ -107,7 +108,7 @@ impl QueryBackend for Backend<'_> {
     async fn submit(&mut self, inquiry: &Inquiry, spec: &JobSpec) -> anyhow::Result<String> {
         ensure!(
             self.client.is_served()?,
-            "the service is not running, so nobody can be asked: start it with `aggregator serve`"
+            "the service is not running, so no agency can be queried: start it with `aggregator serve`"
         );
         tell(inquiry, &spec.agencies, &mut self.told);
         warn_of_few(spec.agencies.len());
@@ -120,7 +121,7 @@ impl QueryBackend for Backend<'_> {
     }
 }
 
-/// The answer of a job that somebody has submitted, as soon as it is there. `at` is as for [`ask`].
+/// Waits for the answer of a submitted query. `target_option` is as for [`ask`].
 pub(super) async fn come_back(
     client: &mut Client,
     at: &str,
@@ -134,7 +135,7 @@ pub(super) async fn come_back(
         Ended::Refused(refused) => bail!("{}: {refused}", refused.agency),
         Ended::Missing(missing) | Ended::Late(missing) => {
             bail!(
-                "{}: {}. Ask again, and the question goes to the others",
+                "{}: {}. Run the query again to send it to the other agencies",
                 missing.agencies.join(", "),
                 missing.why
             )
@@ -142,7 +143,7 @@ pub(super) async fn come_back(
     }
 }
 
-/// Says who is not asked, and why, each once.
+/// Prints each omitted agency with the reason, unless that note was printed before.
 pub(super) fn tell(inquiry: &Inquiry, agencies: &[String], told: &mut BTreeSet<String>) {
     for why in inquiry.reasons(agencies) {
         if !told.contains(&why) {
@@ -152,13 +153,13 @@ pub(super) fn tell(inquiry: &Inquiry, agencies: &[String], told: &mut BTreeSet<S
     }
 }
 
-/// Says that most policies refuse a question to so few.
+/// Warns if the query has fewer agencies than most policies accept.
 pub(super) fn warn_of_few(agencies: usize) {
     few(agencies).iter().for_each(|why| eprintln!("note: {why}"));
 }
 
-/// Does something for a question, which goes on if the person at the terminal does not. After the first time nothing else
-/// listens to Ctrl-C.
+/// Runs `work`, and on Ctrl-C exits with a hint that the query continues. The first call replaces the default Ctrl-C
+/// handler for the rest of the process.
 async fn interruptible<T>(
     job: &str,
     at: &str,
@@ -174,10 +175,10 @@ async fn interruptible<T>(
 }
 
 fn goes_on(job: &str, at: &str) -> String {
-    format!("the question goes on: `aggregator query {at} --job {job}` shows its answer")
+    format!("the query continues: `aggregator query {at} --job {job}` shows its answer")
 }
 
-/// Waits until a job is over, and says meanwhile what it waits for.
+/// Polls a job until it ends, and reports what it is waiting for.
 async fn follow(
     client: &mut Client,
     at: &str,
@@ -197,12 +198,12 @@ async fn follow(
     }
 }
 
-/// How long until it is looked again: an answer may take a tenth of a second, a person days.
+/// Returns the polling interval. It grows with the wait, because an answer may take 0.1 s and an approval days.
 fn pause(since: Duration) -> Duration {
     (since / 20).clamp(Duration::from_millis(10), Duration::from_secs(5))
 }
 
-/// Computes an answer from the evidence, once all of that holds.
+/// Fetches and verifies a job's evidence, and computes the answer from it.
 async fn read(client: &mut Client, job: &str) -> anyhow::Result<Answered> {
     Answered::receive(client.evidence(job).await?, job, &client.signing_key).await
 }

@@ -1,7 +1,7 @@
-//! `aggregator query`: a question in SQL to the agencies that have a table.
+//! The `aggregator query` command, which runs an SQL query at the agencies that have a table.
 //!
-//! The text is read here; agencies get the typed question. What is to be said beside an answer goes to where errors go, so
-//! that programs read the answer alone.
+//! The SQL is parsed locally, and agencies receive the compiled query. Notes and warnings go to standard error, so that
+//! programs can read the answer from standard output.
 
 mod analysis;
 mod ask;
@@ -29,60 +29,62 @@ use self::ask::Received;
 use crate::client::Client;
 use crate::target::TargetArgs;
 
-/// What `--help` ends with.
+/// The examples at the end of `--help`.
 pub(crate) const EXAMPLES: &str = "\
 Examples:
   aggregator query --identity ada \"SELECT origin, COUNT(*) AS n, AVG(dep_delay) AS late FROM flights GROUP BY origin\"
   aggregator query --identity ada --plan \"SELECT MEDIAN(dep_delay) FROM flights WHERE dep_hour < 9\"
   aggregator query --identity ada --within 25 --format csv \"SELECT COUNT(*) FROM flights\"";
 
-/// Ask the agencies that have a dataset a question in SQL.
+/// Run an SQL query over a dataset at several agencies.
 #[derive(Debug, clap::Args)]
 pub struct Query {
     #[command(flatten)]
     target: TargetArgs,
-    /// The question: one SELECT over one dataset of the catalogue.
+    /// The query: one SELECT over one dataset of the catalogue.
     #[arg(value_name = "SQL", required_unless_present = "job")]
     sql: Option<String>,
     /// The output format; in csv and json the columns NAME_low and NAME_high have the intervals.
     #[arg(long, value_enum, default_value_t = AnswerFormat::Table)]
     format: AnswerFormat,
-    /// Noise multiplier: noise relative to what one row can change. Twice as much costs a quarter.
+    /// Noise multiplier: the noise relative to the effect of one row. Doubling it reduces the privacy cost to a
+    /// quarter.
     #[arg(long, value_name = "Z", default_value_t = USUAL_NOISE)]
     noise: f64,
-    /// Choose the noise so that a count is exact to this many rows, in 95 of 100 cases.
+    /// Choose the noise so that a count is accurate to this many rows with 95 % probability.
     #[arg(long, value_name = "ROWS", conflicts_with = "noise")]
     within: Option<f64>,
-    /// Where agencies protect persons: the column with the person identifier.
+    /// The column that identifies a person, for agencies that require person-level privacy.
     #[arg(long, value_name = "COLUMN")]
     person: Option<String>,
-    /// Most rows of one person that count. Twice as many need twice the noise.
+    /// Maximum number of rows used per person. Doubling it doubles the noise.
     #[arg(long, value_name = "N", default_value_t = 1, requires = "person",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_RECORDS_PER_PERSON)))]
     records_per_person: u32,
-    /// Ask under this study (its hash, or the beginning of it): the agencies that have approved it. See `aggregator
-    /// study`.
+    /// Run under this study (its hash, or a prefix of it), at the agencies that have approved it. See
+    /// `aggregator study`.
     #[arg(long)]
     study: Option<String>,
-    /// Ask in this project, or `none`: the agencies that have joined it. Without it: your one project that has the dataset.
+    /// Run in this project, at the agencies that have joined it, or `none`. Default: your only project that has the
+    /// dataset.
     #[arg(long)]
     project: Option<String>,
     /// Only show what leaves an agency, what it costs, and how exact the answer will be.
     #[arg(long)]
     plan: bool,
-    /// Ask again, at the full cost, what was asked before. Without it the stored answer is shown, at no cost.
+    /// Rerun an earlier query at the full privacy cost. By default its stored answer is shown at no cost.
     #[arg(long)]
     again: bool,
-    /// Show the answer of an earlier question, or wait for it. JOB is the identifier that came with it.
+    /// Show or wait for the answer of an earlier query. JOB is the identifier that was printed for it.
     #[arg(long, value_name = "JOB",
         conflicts_with_all = ["sql", "noise", "within", "person", "study", "project", "plan", "again"])]
     job: Option<String>,
 }
 
-/// How an answer is written.
+/// The output format of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum AnswerFormat {
-    /// For people.
+    /// A human-readable table.
     Table,
     /// Comma-separated values.
     Csv,
@@ -123,7 +125,7 @@ impl Query {
             true => {
                 let day = answered.day();
                 format!(
-                    "{job}: the stored answer of {day}, at no further cost. --again asks again."
+                    "{job}: the stored answer of {day}, at no further cost. --again reruns the query."
                 )
             }
             false => format!("{job}, {:.1} s.", started.elapsed().as_secs_f64()),
@@ -131,7 +133,7 @@ impl Query {
         self.show(&answered, Some(all), &end, &entries)
     }
 
-    /// Reads the question, and finds out whom it can be asked; with what the catalogue says of its table.
+    /// Parses the query and selects the agencies that can answer it. Also returns the table's catalogue entries.
     async fn inquire(&self, client: &mut Client) -> anyhow::Result<(Inquiry, Vec<Entry>)> {
         let noise = match self.within {
             Some(rows) => Noise::within(rows).map_err(|problem| anyhow!("--within: {problem}"))?,
@@ -149,8 +151,8 @@ impl Query {
         Ok((inquiry, entries))
     }
 
-    /// Writes an answer down, with who is in it (`all` agencies have the table), what it has cost, and this end of the
-    /// line. `catalogue` has the cards of those who were asked.
+    /// Prints an answer and a summary line with the contributing agencies, the cost and the suffix `end`. `all` is the
+    /// number of agencies that have the table, and `catalogue` has the queried agencies' cards.
     fn show(
         &self,
         answered: &Answered,
@@ -172,7 +174,7 @@ impl Query {
         let line = format!("{agencies}.{}{cost} {end}", answered.rows_of_persons());
         match answered.failed_attempts() {
             0 => {}
-            failed => eprintln!("note: it took {} attempts, each at this cost at most", failed + 1),
+            failed => eprintln!("note: it took {} attempts, each costing at most this much", failed + 1),
         }
         let warnings = mixed_units(answered.spec(), catalogue);
         warn(&warnings);
@@ -198,7 +200,7 @@ impl Query {
     }
 }
 
-/// As [`find`]. Without a running service no agency counts as away, since the stored sessions are of an earlier one.
+/// As [`find`], but if no service is running, no agency counts as disconnected, because the stored sessions are stale.
 async fn find_current(client: &mut Client, table: &str) -> anyhow::Result<Vec<Entry>> {
     let mut entries = find(client, table).await?;
     if !client.is_served()? {
@@ -207,13 +209,13 @@ async fn find_current(client: &mut Client, table: &str) -> anyhow::Result<Vec<En
     Ok(entries)
 }
 
-/// What the catalogue has of a table.
+/// Returns the catalogue entries that match a table's name.
 async fn find(client: &mut Client, table: &str) -> anyhow::Result<Vec<Entry>> {
     let entries = client.find(Wanted::Words(Text::clipped(table))).await?;
     if entries.iter().any(|entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table)) {
         return Ok(entries);
     }
-    // One of the others may be meant.
+    // Return all datasets, so that the error can suggest a similar name.
     client.find(Wanted::Words(Text::default())).await
 }
 

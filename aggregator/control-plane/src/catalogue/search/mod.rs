@@ -1,4 +1,5 @@
-//! Finding datasets by words: a small index in memory, made again for each search. A federation has hundreds of cards.
+//! Keyword search over datasets. The in-memory index is rebuilt for each search, because a federation has only hundreds
+//! of cards.
 
 mod words;
 
@@ -10,18 +11,18 @@ use tributary_job::catalogue::{ColumnCard, DatasetCard};
 use self::words::{found_by, is_found, singular, wanted};
 use super::Entry;
 
-/// What a word counts by where it stands.
+/// The weights of a match, by the field in which it occurs.
 const TITLE: u32 = 8;
 const KEYWORD: u32 = 4;
 const COLUMN: u32 = 2;
 const TEXT: u32 = 1;
 
-/// Words, each with the entries that have it (by their places) and what it counts there.
+/// An inverted index from each word to the positions of the entries that contain it, with its weight in each.
 #[derive(Debug, Default)]
 struct Index(BTreeMap<String, BTreeMap<usize, u32>>);
 
-/// Entries that have all of these words, the best first; all of them, as they were, where there are no words. A longer
-/// word that begins with the one that is looked for will do.
+/// Returns the entries that contain all search words, best first. A word also matches as a prefix. An empty search
+/// returns all entries in their original order.
 pub fn sorted(entries: Vec<Entry>, words: &str) -> Vec<Entry> {
     let Some(scores) = Index::of(&entries).scores(words) else { return entries };
     let mut found: Vec<(u32, usize, Entry)> = entries
@@ -72,7 +73,7 @@ impl Index {
         }
     }
 
-    /// What each entry that has all words counts, by its place; `None` if there are no words.
+    /// Returns the score of each entry that contains all words, by position, or `None` for an empty search.
     fn scores(&self, words: &str) -> Option<BTreeMap<usize, u32>> {
         let mut all: Option<BTreeMap<usize, u32>> = None;
         for word in wanted(words) {

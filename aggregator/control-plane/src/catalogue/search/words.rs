@@ -1,15 +1,15 @@
-//! Words of a text as people look for them: whatever their case and accents, in singular or plural, with or without a
-//! hyphen. Plurals are English ones, as in most cards; in other languages a word's beginning finds it.
+//! Normalises words for search, ignoring case, accents, plurals and hyphens. Only English plurals are handled, since
+//! most cards are in English; prefix matching covers other languages.
 
 use tributary_value::matching::unaccented;
 
-/// The words that are looked for.
+/// Splits a search into normalised terms.
 pub fn wanted(text: &str) -> Vec<String> {
     tokens(&unaccented(text)).map(str::to_owned).collect()
 }
 
-/// Everything by which a text is found: its words, their singulars, and letters and digits both apart and together, so
-/// that COVID-19, COVID 19 and COVID19 find each other.
+/// Returns the index terms of a text: its words, their singulars, and letters and digits both split and joined, so that
+/// COVID-19, COVID 19 and COVID19 match each other.
 pub fn found_by(text: &str) -> Vec<String> {
     let text = unaccented(text);
     let (mut all, mut before) = (Vec::new(), "");
@@ -33,12 +33,12 @@ pub fn found_by(text: &str) -> Vec<String> {
     all
 }
 
-/// Whether one of the words by which a text is found is the one that is looked for, or begins with it.
+/// Whether an index term starts with the search term or equals its singular.
 pub fn is_found(by: &str, wanted: &str) -> bool {
     by.starts_with(wanted) || singular(wanted).is_some_and(|one| by == one)
 }
 
-/// Letters and digits that stand together.
+/// Splits a text into runs of letters and digits.
 fn tokens(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty())
 }

@@ -1,20 +1,20 @@
-//! Copies of the audit record that span a restore.
+//! Copies of the audit log that span a restore.
 //!
-//! A restored state continues its record from the end of the backup. A log system that received the later entries before
-//! the restore therefore holds two branches, and the abandoned one lists what the state has forgotten.
+//! A restored state continues its audit log from the end of the backup. A log collector that received later entries
+//! before the restore therefore holds two branches, and the abandoned one lists the events that the state has lost.
 
 use std::collections::{HashMap, HashSet};
 
 use tributary_ledger::{Entry, Head, verify_lines_after};
 use tributary_secagg::VerifyingKey;
 
-/// The kinds of entries with which a state goes on from an earlier point.
+/// The kinds of entries with which a state continues from an earlier point.
 const ROLLBACKS: [&str; 2] = ["backup-restored", "state-reopened"];
 
-/// A copy of the record, split at its restores.
+/// A copy of the audit log, split at its restores.
 #[derive(Debug)]
 pub struct Branches {
-    /// The lines of the record as it was at the copy's end.
+    /// The lines of the audit log as it was at the copy's end.
     pub current: Vec<String>,
     /// The entries that restores have dropped, in the order of the copy.
     pub lost: Vec<Entry>,
@@ -59,7 +59,7 @@ impl Branches {
         Some(branches)
     }
 
-    /// The lost entries for people, one a line.
+    /// Formats the lost entries, one per line.
     pub fn describe_lost(&self) -> String {
         let line = |Entry { sequence, at, kind, body, .. }: &Entry| {
             format!("  entry {}  {at}  {kind}  {body}\n", sequence + 1)

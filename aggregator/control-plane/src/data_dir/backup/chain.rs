@@ -17,13 +17,14 @@ pub(super) const INDEX: &str = "index.json";
 /// The [`BaseReference`] of an incremental backup.
 pub(super) const BASE: &str = "base.json";
 
-/// Backups in one chain. The next one is a full backup again, which bounds the time and the risk of a restore.
+/// Maximum number of backups in one chain. The next one is a full backup again, which bounds the time and the risk of a
+/// restore.
 const MAX_CHAIN: usize = 500;
 
 /// The base of an incremental backup.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct BaseReference {
-    /// Where it was when the incremental backup was made.
+    /// The base's path when the incremental backup was made.
     path: PathBuf,
     /// The SHA-256 of its index, in hex.
     index_sha256: String,
@@ -32,9 +33,9 @@ pub(super) struct BaseReference {
 /// A backup file. Only its list of contents has been read.
 #[derive(Debug)]
 pub struct BackupFile {
-    /// Where it is.
+    /// The file's path.
     pub path: PathBuf,
-    /// What is in it.
+    /// The files in the backup.
     pub contents: Contents,
     base: Option<BaseReference>,
 }

@@ -2,7 +2,8 @@
 //! asked for, the keys.
 //!
 //! The state is one SQLite file there, wherever it is kept, copied at one moment, also while the service runs. An
-//! incremental backup holds only what has changed since its base. This module must not know what the tables hold.
+//! incremental backup holds only what has changed since its base. This module must stay independent of the database
+//! schema.
 
 pub mod branches;
 mod chain;
@@ -26,9 +27,9 @@ const NEXT_KEY: &str = "ca-next-key.pem";
 /// A backup that was made.
 #[derive(Debug)]
 pub struct Created {
-    /// What is in it.
+    /// The files in the backup.
     pub contents: Contents,
-    /// What it restores.
+    /// The index of the state that the backup restores.
     pub index: BackupIndex,
     /// Its base, if it is incremental.
     pub base: Option<PathBuf>,
@@ -41,8 +42,8 @@ pub fn is_of_rotation(contents: &Contents) -> bool {
     contents.files.contains_key(NEXT_AUTHORITY)
 }
 
-/// In the order in which they are restored: the authority's key last, since its presence makes the
-/// directory complete.
+/// Lists a backup's files in restore order. The authority's key is last, because its presence marks the directory as
+/// complete.
 fn parts(dir: &DataDir, is_rotating: bool) -> Vec<Part> {
     let part = |name, rule, secret| Part { name, path: dir.path().join(name), rule, secret };
     let mut parts = vec![
@@ -50,7 +51,7 @@ fn parts(dir: &DataDir, is_rotating: bool) -> Vec<Part> {
         // The operator's configuration wins over an older one.
         part(crate::config::FILE, Rule::Wins, false),
         part("ca.pem", Rule::Same, false),
-        // There is none before the first release, and one that is there has signed some.
+        // The release key is created for the first release, so an existing one has signed releases and must be kept.
         part("release-key.pem", Rule::Wins, true),
         part("signing-key.hex", Rule::Same, true),
     ];
@@ -98,7 +99,7 @@ pub async fn create(
         }
         Some((base, _)) => {
             let base = base.path().display();
-            why_full = Some(format!("{base} is from before an upgrade, or of another history"));
+            why_full = Some(format!("{base} predates an upgrade, or belongs to a different history"));
             None
         }
         None => None,
@@ -129,7 +130,7 @@ pub async fn restore(file: &Path, dir: &DataDir, keys: Option<&Path>) -> anyhow:
     let backup = BackupFile::open(file)?;
     let parts = parts_to_restore(dir, &backup.contents);
     let chain = backup.chain()?;
-    // A directory with a database is refused before the long part.
+    // Refuse a directory that has a database before the slow merge.
     if chain.len() == 1 || dir.database().exists() {
         return Ok(archive::restore(file, dir.path(), &parts, keys)?);
     }
@@ -160,8 +161,8 @@ fn parts_to_restore(dir: &DataDir, contents: &Contents) -> Vec<Part> {
     parts
 }
 
-/// Moves the file that was restored into the server's database, where the settings name one. The file is gone then, also
-/// after a failure: so the backup can be restored again.
+/// Moves the restored SQLite file into PostgreSQL, if the settings name a server. The file is deleted even after a
+/// failure, so that the restore can be repeated.
 ///
 /// # Errors
 /// If that database is not empty, or as [`DataDir::copy_state`].
@@ -182,7 +183,7 @@ pub async fn pass_on(dir: &DataDir) -> anyhow::Result<()> {
     let settings = dir.config_file();
     copied
         .map(drop)
-        .with_context(|| format!("restoring to where [store] in {} says", settings.display()))
+        .with_context(|| format!("restoring to the location set by [store] in {}", settings.display()))
 }
 
 #[cfg(test)]

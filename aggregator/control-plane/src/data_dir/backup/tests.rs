@@ -56,7 +56,7 @@ async fn without_keys_they_have_to_come_from_elsewhere() {
     fs::remove_file(other.database()).unwrap();
     fs::write(other.path().join("ca.pem"), "another").unwrap();
     let error = restore(&file, &other, None).await.unwrap_err().to_string();
-    assert!(error.contains("is another one"), "{error}");
+    assert!(error.contains("differs from the backup"), "{error}");
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
-//! From a command to its certificate: the device flow (RFC 8628) with the portal as its server.
+//! Command-line sign-in by the device flow (RFC 8628), with the portal as its server.
 //!
-//! The command gets a secret and shows a code. Somebody who has signed in types the code and allows it; then the secret
-//! fetches a one-time token, which enrols as any other. The code alone fetches nothing.
+//! The command receives a secret and displays a code. A signed-in user enters the code and approves it. The command
+//! then exchanges the secret for an ordinary one-time enrolment token. The code alone grants nothing.
 
 use std::time::{Duration, SystemTime};
 
@@ -16,55 +16,57 @@ use crate::unix_now;
 
 /// The page where a code is typed.
 pub const PAGE: &str = "/connect";
-/// Where a command gets its code, by a form with the field `machine`.
+/// The endpoint that issues a code. It takes a form with the field `machine`.
 pub const BEGIN: &str = "/connect/begin";
-/// Where it asks for its answer, by a form with the field `secret`.
+/// The endpoint that a command polls for the decision. It takes a form with the field `secret`.
 pub const ANSWER: &str = "/connect/answer";
 
-/// How long a code may be typed, seconds.
+/// Validity of a code, in seconds.
 pub const VALID_SECONDS: u32 = 600;
 
-/// How long the token may be used that is fetched, seconds. The command compares it with its own clock.
+/// Validity of the resulting token, in seconds. The command checks it against its own clock.
 const TOKEN_SECONDS: u32 = 300;
 
-/// No vowels, so no words, and nothing that looks alike (RFC 8628, 6.1). Eight of them are 34.5 bits.
+/// The code alphabet has no vowels, to avoid words, and no look-alike characters (RFC 8628, 6.1). Eight letters give
+/// 34.5 bits.
 const LETTERS: &[u8; 20] = b"BCDFGHJKLMNPQRSTVWXZ";
 const LENGTH: usize = 8;
 
-/// Characters of what a command says about its machine.
+/// Maximum length of a command's description of its machine.
 const MACHINE_CHARS: usize = 100;
 
-/// Strangers may ask for codes, and each is a row in the store that rounds use, too. One at a time with this pause makes at
-/// most 6,000 rows a process, and no flood takes the code of another away.
+/// Delay before each code is issued. Unauthenticated clients can request codes, and each is a row in the store that
+/// rounds also use. Issuing them one at a time bounds the rows to 6,000 per process, and a flood never evicts another
+/// user's code.
 const PAUSE: Duration = Duration::from_millis(100);
 static BEGINNING: Semaphore = Semaphore::const_new(1);
 
-/// What a command is told first.
+/// The response that starts the device flow.
 #[derive(Serialize, Deserialize)]
 pub struct Begun {
-    /// With which it asks for its answer.
+    /// The secret with which the command polls.
     pub secret: String,
-    /// What it shows.
+    /// The code that the command displays.
     pub code: String,
-    /// How long that holds, seconds.
+    /// The code's validity in seconds.
     pub valid_seconds: u32,
 }
 
-/// What it is told when it asks.
+/// The response to a poll.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "lowercase")]
 pub enum Answer {
-    /// Nobody has decided.
+    /// No user has decided yet.
     Waiting,
-    /// Somebody has turned it away.
+    /// A user denied the request.
     Denied,
     /// The code has expired, or was used.
     Over,
-    /// It may enrol.
+    /// A user approved the request.
     Allowed {
-        /// With this token.
+        /// The enrolment token.
         token: String,
-        /// There, `https://host:port`.
+        /// The aggregator's address, `https://host:port`.
         aggregator: String,
     },
 }
@@ -74,7 +76,7 @@ pub enum Answer {
 pub struct Code(String);
 
 impl Code {
-    /// As somebody has typed it, in any case, with or without what stands between its halves.
+    /// Parses a typed code, ignoring case, whitespace and hyphens.
     pub fn read(typed: &str) -> Option<Self> {
         let letters = typed.chars().filter(|c| !c.is_whitespace() && *c != '-');
         let mut code: String = letters.map(|c| c.to_ascii_uppercase()).collect();
@@ -85,17 +87,17 @@ impl Code {
         Some(Self(code))
     }
 
-    /// For people.
+    /// Returns the code in its display form.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// For the store.
+    /// Returns the hash under which the code is stored.
     pub fn hash(&self) -> [u8; 32] {
         Secret::of(self.0.as_str()).hash("code")
     }
 
-    /// That of a command's secret. From 128 bits, so that no letter is measurably more likely.
+    /// Derives the code from a command's secret. Using 128 bits makes the modulo bias negligible.
     fn of(secret: &Secret) -> Self {
         let hash = secret.hash("letters");
         let mut rest =
@@ -110,13 +112,13 @@ impl Code {
     }
 }
 
-/// A new code for a command that says it runs on this machine.
+/// Issues a code for a command that claims to run on `machine`.
 ///
 /// # Errors
 /// From the store, or if there is no randomness.
 pub async fn begin(store: &Store, machine: &str) -> anyhow::Result<Begun> {
     let _turn = BEGINNING.acquire().await?;
-    // First: whoever hangs up must not get past it.
+    // Sleep first, so that a client cannot skip the delay by disconnecting.
     tokio::time::sleep(PAUSE).await;
     let plain = |c: char| if c == ' ' || c.is_ascii_graphic() { c } else { '?' };
     let machine = machine.chars().take(MACHINE_CHARS).map(plain).collect();
@@ -132,8 +134,8 @@ pub async fn begin(store: &Store, machine: &str) -> anyhow::Result<Begun> {
     }
 }
 
-/// The answer for a command. One that was allowed gets a token, once, for the service at `aggregator`, which shows a
-/// certificate of `authority`.
+/// Answers a command's poll. An approved command receives a token, once, for the service at `aggregator`, whose
+/// certificate is issued by `authority`.
 ///
 /// # Errors
 /// From the store, or if no token can be made.
@@ -158,7 +160,8 @@ pub async fn answer(
     Ok(Answer::Allowed { token: token.to_string(), aggregator: aggregator.to_owned() })
 }
 
-/// When the certificate has to end that a token is for; `None` for one that does not come from a code.
+/// Returns the latest expiry of a certificate issued for this token, or `None` if the token is not from the device
+/// flow.
 ///
 /// # Errors
 /// From the store.

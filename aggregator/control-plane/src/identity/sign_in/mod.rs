@@ -1,7 +1,7 @@
-//! Sign-in at the aggregator by the organisation's OpenID Connect provider.
+//! Sign-in at the aggregator through the organisation's OpenID Connect provider.
 //!
-//! [`RelyingParty`] says who is there, `people.rs` makes a member of that, and `codes.rs` lets such a member give a command a
-//! certificate. Must not know: pages and cookies.
+//! [`RelyingParty`] authenticates the user, `people.rs` maps the claims to a member, and `codes.rs` lets that member
+//! approve a certificate for the command line. This module must stay independent of pages and cookies.
 
 pub mod codes;
 mod no_access;
@@ -24,10 +24,11 @@ pub struct SignIn {
 }
 
 impl SignIn {
-    /// That of a configuration, if it has one. Reads the files that it names below `folder`, and asks nobody yet.
+    /// Creates the client if sign-in is configured. Reads the configured files relative to `folder`, but does not
+    /// contact the provider.
     ///
     /// # Errors
-    /// Which file cannot be used.
+    /// If one of the files is unusable.
     pub fn of(config: &Config, folder: &Path) -> anyhow::Result<Option<Self>> {
         let (Some(settings), Some(portal)) = (&config.sign_in, &config.portal) else {
             return Ok(None);
@@ -45,7 +46,7 @@ impl SignIn {
     /// As [`RelyingParty::try_provider`]. Blocks.
     ///
     /// # Errors
-    /// What is wrong, for the operator.
+    /// With a description of the problem for the operator.
     pub fn try_provider(&self) -> Result<(), String> {
         self.provider.try_provider()
     }
@@ -53,7 +54,7 @@ impl SignIn {
     /// Ends the portal sessions of the person whom a logout token names (OpenID Connect Back-Channel Logout).
     ///
     /// # Errors
-    /// If the token does not hold, or the provider or the store cannot be asked.
+    /// If the token is invalid, or the provider or the store is unreachable.
     pub async fn end_sessions(&self, store: &Store, logout_token: String) -> Result<(), Refusal> {
         let (subject, until) = self.provider.check_logout(logout_token).await?;
         let sessions = store.end_sessions_of((&self.settings.issuer, &subject), until).await?;

@@ -1,8 +1,8 @@
-//! From what the provider says to a member: the role by the groups or in person, and a name for good.
+//! Maps the provider's claims to a member, with a role from groups or individual assignment and a permanent name.
 //!
-//! A person is an issuer and a subject. Their name here is what they were called at their first sign-in, with digits
-//! that follow from those two: nobody chooses all of it, and it stays when they are renamed. No token or link is made for
-//! such a name, so that all their access begins at the provider.
+//! A user is identified by issuer and subject. The member name is the display name at first sign-in plus digits derived
+//! from those two, so users cannot choose all of it, and it survives renaming. No token or link is issued for such a
+//! name, so all its access originates at the provider.
 
 use tributary_daemon::sign_in::subject_key;
 use tributary_store::Store;
@@ -18,28 +18,28 @@ use crate::config::SignInConfig;
 use crate::error::OperationError;
 use crate::unix_now;
 
-/// Characters of a name that come from the provider's.
+/// Maximum number of characters taken from the provider's display name.
 const CALLED: usize = 24;
 
-/// Digits after them; more where somebody has that name already.
+/// Lengths of the hex suffix. A longer one is used if the name is taken.
 const DIGITS: [usize; 3] = [8, 16, 32];
 
-/// Somebody who is in.
+/// A user who has signed in.
 #[derive(Debug)]
 pub struct Entered {
     /// Role and name.
     pub member: Member,
-    /// Why they are no operator now, though a group would make them one.
+    /// The reason why the operator role was withheld although a group grants it.
     pub held_back: Option<Refusal>,
 }
 
-/// Signs a person in, in the requested role or else in their most privileged one. Their sessions and certificates in a
-/// role that they have lost end, also if they stay out. The caller ends their work, with `membership::end_lost_work`.
+/// Signs a user in, in the requested role or else in the most privileged one. Sessions and certificates of lost roles
+/// end, even if the sign-in is refused. The caller ends the user's work with `membership::end_lost_work`.
 ///
-/// The record, from which nothing is ever taken, gets a refusal only of somebody who has been in, and each once a day.
+/// The audit log is append-only, so refusals are logged only for known users, once a day per reason.
 ///
 /// # Errors
-/// Why they stay out.
+/// With the reason for the refusal.
 pub async fn enter(
     store: &Store,
     settings: &SignInConfig,
@@ -48,7 +48,7 @@ pub async fn enter(
     service: &Actor,
 ) -> Result<Entered, Refusal> {
     let groups = claims.groups.as_deref().unwrap_or_default();
-    // An overlong list says nothing about membership: the person stays out, and their work goes on.
+    // An overlong group list leaves membership unknown: the sign-in is refused, but the user's work continues.
     let is_unlisted = has_unlisted_groups(settings, claims);
     let roles = if is_unlisted {
         Vec::new()
@@ -57,7 +57,7 @@ pub async fn enter(
     };
     let group_roles: Vec<&str> =
         settings.roles_of(groups).iter().map(|role| role.as_str()).collect();
-    // Nor does a failure of UserInfo. Only the roles that the ID token confirms keep their credentials.
+    // A failure of UserInfo leaves it unknown too. Only the roles that the ID token confirms keep their credentials.
     let failure = claims.user_info_failure.as_ref();
     let groups_failure = failure.filter(|failure| claims.groups.as_ref().err() == Some(*failure));
     let chosen = match groups_failure {
@@ -123,7 +123,7 @@ pub async fn enter(
     entered
 }
 
-/// Refuses a token or a link for somebody who signs in by the provider: it would outlast what the provider says.
+/// Refuses a token or link for a user of the provider, because it could outlast the access that the provider grants.
 ///
 /// # Errors
 /// [`OperationError::Refused`].
@@ -132,7 +132,7 @@ pub async fn check_free(store: &Store, member: &Member) -> Result<(), OperationE
         return Ok(());
     }
     Err(OperationError::Refused(format!(
-        "{member} signs in by the organisation, and gets no token or link: choose another name. After a revocation \
+        "{member} uses single sign-on, and cannot get a token or link: choose another name. After a revocation \
          `aggregator role admit` lets them sign in again"
     )))
 }
@@ -142,7 +142,7 @@ fn has_unlisted_groups(settings: &SignInConfig, claims: &Claims) -> bool {
     claims.groups == Err(Refusal::TooManyGroups) && !settings.roles.is_empty()
 }
 
-/// The role, and why it is not that of an operator.
+/// Selects the role. Also returns the reason if the operator role was withheld.
 fn choose(
     settings: &SignInConfig,
     claims: &Claims,
@@ -172,7 +172,7 @@ fn choose(
     Err(held_back.unwrap_or_else(|| wanted.map_or(NoAccess::NoRole, NoAccess::NotThatRole).into()))
 }
 
-/// Names that somebody new may get, the shortest first.
+/// Returns the candidate names for a new user, shortest first.
 fn names(issuer: &str, claims: &Claims) -> Vec<String> {
     let called = claims.shown.split('@').next().unwrap_or_default().to_ascii_lowercase();
     let words = called.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());

@@ -1,4 +1,4 @@
-//! A job's evidence and its model, as files. Every model that leaves is noted, with whoever gets it.
+//! Exports a job's evidence and model as files. Every model export is recorded with its recipient.
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
@@ -17,9 +17,9 @@ use crate::models::transfer::file_sender::FileSender;
 use crate::models::{lineage, predecessor};
 use crate::unix_now;
 
-/// A job's evidence: `manifest.json`, `rounds.jsonl` and `sums/NNNN.bin`; `sources.jsonl`, if agencies said what they
-/// take part with, and `withdrawals.jsonl`, if they have withdrawn it since; and in `start/` the state that the job goes
-/// on from, if it is another job's.
+/// Collects a job's evidence: `manifest.json`, `rounds.jsonl` and `sums/NNNN.bin`. Where they exist, it adds the source
+/// statements in `sources.jsonl`, later dataset withdrawals in `withdrawals.jsonl`, and the predecessor's state in
+/// `start/`.
 ///
 /// # Errors
 /// If the job has no manifest yet or is archived, or from the store.
@@ -30,7 +30,8 @@ pub async fn evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
     let mut record = store.record(&job.id).await?.join("\n");
     record.push('\n');
     files.add("rounds.jsonl", record);
-    // After the record, in which nobody takes part who has not spoken before.
+    // Read these after the job log, so that they cover every agency in it: an agency sends its statement before it
+    // takes part.
     let sources = json_lines(&lineage::sources::said(store, &job.id).await?)?;
     let withdrawals = json_lines(&lineage::sources::withdrawn(store, manifest_text(job)?).await?)?;
     for (name, lines) in [(SOURCES, sources), (WITHDRAWALS, withdrawals)] {
@@ -44,7 +45,7 @@ pub async fn evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
         }
         files.add_stored(predecessor::path("state.bin"), other, LargeValue::State).await?;
     }
-    // After the record, which names no round that is not there.
+    // Read the sums after the job log, so that every logged round has its sum.
     for round in store.summed_rounds(&job.id).await? {
         files.add_stored(sum_path(round), &job.id, LargeValue::Sum(round)).await?;
     }
@@ -56,14 +57,14 @@ pub(super) fn sum_path(round: u32) -> String {
     format!("sums/{round:04}.bin")
 }
 
-/// A job's model with its card for this member, and how many rounds the job has seen.
+/// Exports a job's model and card to `member`. Also returns the number of certified rounds.
 ///
 /// # Errors
 /// As [`trained_model`].
 pub async fn model(store: &Store, job: &Job, member: &str) -> anyhow::Result<(u32, FileSender)> {
     let TrainedModel { rounds, model, card, .. } = trained_model(store, job).await?;
     let mut files = FileSender::new(store.clone());
-    // Bytes are shared: hashing a model of gigabytes elsewhere takes no copy of it.
+    // `Bytes` is reference-counted, so hashing a large model on another thread does not copy it.
     let model = Bytes::from(model);
     let hashed = model.clone();
     let hash = move || tributary_model_files::provenance::sha256(&hashed);
@@ -76,7 +77,7 @@ pub async fn model(store: &Store, job: &Job, member: &str) -> anyhow::Result<(u3
     Ok((rounds, files))
 }
 
-/// Notes to whom a model file with this SHA-256 (hex) is given.
+/// Records the recipient of the model file with this hex SHA-256.
 ///
 /// # Errors
 /// From the store.
@@ -96,11 +97,11 @@ pub async fn note_export(
     Ok(store.put_export(&export).await?)
 }
 
-/// What a job has trained, as it is exported.
+/// A job's model in its exported form.
 pub struct TrainedModel {
     /// Certified rounds so far.
     pub rounds: u32,
-    /// What the model's file says about itself.
+    /// The description in the model file's metadata.
     pub description: ModelDescription,
     /// The model, as the bytes of its file.
     pub model: Vec<u8>,
@@ -112,7 +113,7 @@ pub struct TrainedModel {
 /// card. Tensors that stay at the agencies are not in it.
 ///
 /// # Errors
-/// If there is none, the job is not over yet, or its model did not pass its gate and nobody has let it out.
+/// If there is no model, the job has not ended, or the model failed its fairness gate and has no waiver.
 pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedModel> {
     let planned = trained(job)?;
     let groups = gate::check_leaves(store, &job.id, &planned).await?;
@@ -121,7 +122,7 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
         bail!("job {} has no certified round yet", job.id);
     };
     let mut state = plan.read_state(&bytes)?;
-    // Each as large as the model, and of no use here.
+    // Free these early: each is as large as the model, and none is exported.
     drop(bytes);
     (state.momentum, state.second_moment, state.control) = (Vec::new(), None, None);
     let description = ModelDescription {
@@ -150,7 +151,7 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
     Ok(TrainedModel { rounds: state.completed, description, model, card })
 }
 
-/// The card of what [`trained_model`] gives out. The model is not read for it: it may have gigabytes.
+/// Builds the model card of [`trained_model`] without loading the model, which may be gigabytes.
 ///
 /// # Errors
 /// As [`trained_model`].
@@ -166,20 +167,20 @@ pub async fn card(store: &Store, job: &Job) -> anyhow::Result<ModelCard> {
     Ok(card_of(store, job, &planned, &state, &sums).await?.with_stated(groups))
 }
 
-/// A job whose model may leave.
+/// Parses the manifest of a finished, unarchived training job, and rejects any other job.
 fn trained(job: &Job) -> anyhow::Result<tributary_job::Job> {
     use tributary_store::JobState::{Done, Failed};
     require_data(job)?;
     ensure!(
         matches!(job.state, Done | Failed),
-        "job {} is {}: its model leaves when the job is over. Wait for its end, or end it with `aggregator job cancel`: \
-         then its newest certified model can leave",
+        "job {} is {}: its model can be exported once the job has ended. Wait for that, or end it with `aggregator \
+         job cancel` to export its newest certified model",
         job.id,
         job.state
     );
     let planned = tributary_job::Job::from_canonical(manifest_text(job)?)?;
     let asks = planned.spec().query.is_some();
-    ensure!(!asks, "job {} asks a question: it has an answer and no model", job.id);
+    ensure!(!asks, "job {} is a query: it has an answer and no model", job.id);
     Ok(planned)
 }
 
@@ -192,14 +193,15 @@ async fn card_of(
 ) -> anyhow::Result<ModelCard> {
     let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
     let card = ModelCard::of(planned, state, sums)?;
-    // Every later card says so. Others have no part that older software would not know.
+    // Cards include the lineage only after a dataset's withdrawal, so that all other cards stay readable by older
+    // software.
     Ok(match lineage::withdrawn(store, job).await? {
         Some(lineage) => card.with_lineage(&lineage),
         None => card,
     })
 }
 
-/// What the evaluation of the exported parameters says, if there was one.
+/// Returns the held-out metrics of the exported parameters, if they were evaluated.
 fn held_out(
     sums: &[(u32, Vec<u8>)],
     state: &ModelState,
@@ -207,7 +209,7 @@ fn held_out(
 ) -> Option<Quality> {
     let plan = job.plan();
     let (_, sum) = sums.get(plan.choice(state).evaluation? as usize)?;
-    // The noise of the whole roster: an interval that is rather too wide.
+    // Assume the noise of the whole roster, which gives a conservative interval.
     job.quality(sum, usize::from(plan.thresholds.n))
 }
 

@@ -1,4 +1,4 @@
-//! What a person gets is the same here and over a line.
+//! Tests that local and remote exports give the same files.
 
 use std::fs;
 use std::path::Path;
@@ -39,7 +39,7 @@ async fn add(store: &Store, id: &str, job: &str, from_job: Option<&str>) -> Job 
     store.job(id).await.unwrap().unwrap()
 }
 
-/// The same pieces as the other end of a line has them.
+/// Returns a receiver for the chunks as a remote client would get them.
 fn over_a_line(files: FileSender) -> FileReceiver {
     let cross = |piece: anyhow::Result<FileChunk>| -> anyhow::Result<FileChunk> {
         Ok(v1::FileChunk::from(piece?).try_into()?)
@@ -94,7 +94,7 @@ async fn a_model_has_the_files_of_other_software_beside_it_wherever_it_is_fetche
         let names: Vec<&str> = files.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!((rounds, names), (0, [&beside[..], &card].concat()));
         assert_eq!(files, files_in(&here));
-        // Whoever got it is noted with its hash.
+        // The export is recorded with its recipient and the model's hash.
         let hash = provenance::sha256(&fs::read(here.join(MODEL)).unwrap());
         let given = store.exports(Some(id)).await.unwrap().into_iter();
         let given: Vec<_> = given.map(|g| (g.member, hex::encode(g.sha256))).collect();
@@ -118,7 +118,7 @@ async fn a_model_leaves_when_its_job_is_over_and_evidence_before() {
         evidence(&store, &job).await.unwrap();
     }
     assert!(store.exports(None).await.unwrap().is_empty());
-    // One that was cancelled has a newest model, too.
+    // A cancelled job also has a latest model.
     trained_model(&store, &Job { state: JobState::Failed, ..over }).await.unwrap();
 }
 
@@ -144,7 +144,7 @@ async fn evidence_has_what_the_job_went_on_from() {
         ("state.bin", state.bytes),
     ];
     assert_eq!(files_in(&out.join("start")), expected.map(|(name, file)| (name.to_owned(), file)));
-    // A job in which nobody said anything leaves nothing of another one in the folder.
+    // Exporting a job without source statements removes those of a previous export.
     over_a_line(evidence(&store, &old).await.unwrap()).evidence(&out).await.unwrap();
     assert!(!out.join(SOURCES).exists());
 }

@@ -1,5 +1,5 @@
-//! Whether a model may leave: it has passed its job's gate, or somebody who did not submit the job has let it out, with a reason
-//! that stands on the model's card.
+//! The fairness gate. A model may be exported if it passed the gate, or if an operator other than the submitter
+//! recorded a waiver, whose reason appears on the model card.
 
 use std::cmp::Reverse;
 
@@ -27,7 +27,7 @@ use crate::models::lineage;
 use crate::unix_now;
 use crate::view::{LOCAL, View};
 
-/// What sums say of a job's groups, with what the store alone knows.
+/// Adds the stored waiver and the number of earlier models to the results computed from the sums.
 pub(super) async fn with_stated(
     store: &Store,
     id: &str,
@@ -41,10 +41,10 @@ pub(super) async fn with_stated(
     Ok(Fairness { waiver, earlier, ..found })
 }
 
-/// What is known of the groups of a job whose model may leave; `None` if it compares none.
+/// Checks that a job's model may be exported. Returns its fairness results, or `None` if it compares no groups.
 ///
 /// # Errors
-/// Which lines do not hold, and what to do; or from the store.
+/// With the failed criteria and the remedy, or from the store.
 pub async fn check_leaves(
     store: &Store,
     id: &str,
@@ -55,8 +55,8 @@ pub async fn check_leaves(
     Ok(Some(found))
 }
 
-/// Whether a job may go on from the model of another one: if that may leave, or has to pass the same gate again. The next model
-/// must not lead out what this one keeps in.
+/// Checks that `next` may continue a job's model. That model must be exportable, or `next` must have the same gate, so
+/// that continuing cannot bypass it.
 ///
 /// # Errors
 /// [`OperationError::Refused`], or from the store.
@@ -71,28 +71,28 @@ pub async fn check_next(
         return Ok(());
     }
     Err(OperationError::Refused(format!(
-        "job {id} did not pass its gate: what goes on from its model needs the same [fairness], data.groups and dataset and \
-         all of its agencies, or another operator lets it out first (`aggregator model waive`)"
+        "job {id} did not pass its fairness gate: a job that continues it needs the same [fairness], data.groups and \
+         dataset and all of its agencies, or a waiver by another operator (`aggregator model waive`)"
     )))
 }
 
-/// What can be done about a model that does not leave; `None` of one that does.
+/// Returns the remedies for a blocked model, or `None` if it may be exported.
 pub fn what_to_do(job: &str, found: &Fairness) -> Option<String> {
     if found.may_leave() {
         return None;
     }
-    // Without counts there is nothing to go by.
+    // A repair needs the group counts.
     let repair = found.checked.as_ref().map(|_| {
-        format!(" To bring the groups together in another job: `aggregator fairness repair {job}`.")
+        format!(" To reduce the gap in another job: `aggregator fairness repair {job}`.")
     });
     Some(format!(
-        "The model does not leave.{} To let it out all the same, an operator who did not submit the job: `aggregator model \
-         waive {job} --reason TEXT`",
+        "The model cannot be exported.{} To allow it anyway, an operator who did not submit the job runs: \
+         `aggregator model waive {job} --reason TEXT`",
         repair.unwrap_or_default()
     ))
 }
 
-/// A reason as it can be sent and written on a card.
+/// Trims and validates a waiver's reason.
 ///
 /// # Errors
 /// [`OperationError::Invalid`] if it is empty, too long or not on one line.
@@ -100,17 +100,17 @@ pub fn reason(text: &str) -> Result<Text, OperationError> {
     let text = text.trim();
     if text.is_empty() || text.chars().count() > MAX_TEXT_CHARS || !text.chars().all(is_printable) {
         return Err(OperationError::Invalid(format!(
-            "the reason stands on the model's card: 1 to {MAX_TEXT_CHARS} printable characters on one line"
+            "the reason appears on the model's card: 1 to {MAX_TEXT_CHARS} printable characters on one line"
         )));
     }
     Ok(Text::clipped(text))
 }
 
-/// Lets the model of a job out. `member` is who asks from elsewhere; on the aggregator's own machine nobody is, and the
-/// record names the user there.
+/// Records a waiver for a job's model. `member` is the remote caller; for a local command it is `None`, and the audit
+/// log names the system user.
 ///
 /// # Errors
-/// [`OperationError::Refused`] for the submitter, and where there is nothing to let out.
+/// [`OperationError::Refused`] if the caller submitted the job, or there is no blocked model.
 pub async fn waive(
     store: &Store,
     id: &str,
@@ -126,36 +126,36 @@ pub async fn waive(
     let submitters = submitters(store, &job).await?;
     if let Some(own) = submitters.iter().find(|submitter| name(submitter) == name(&who)) {
         return refuse(format!(
-            "was submitted by {own}: another operator decides, under their own name here or with `--identity`"
+            "was submitted by {own}: another operator must decide, under their own name here or with `--identity`"
         ));
     }
     if !matches!(job.state, JobState::Done | JobState::Failed) {
-        return refuse(format!("is {}: there is nothing to decide before its end", job.state));
+        return refuse(format!("is {}: a waiver is possible only after it has ended", job.state));
     }
     require_data(&job)?;
     let Some(found) = of(store, id, &lineage::planned(&job)?).await? else {
-        return refuse("compares no groups: its model leaves as it is".to_owned());
+        return refuse("compares no groups: its model needs no waiver".to_owned());
     };
     if store.summed_rounds(id).await?.is_empty() {
         return refuse("has no certified round, and so no model".to_owned());
     }
     if found.passes() {
-        return refuse("has passed its gate: its model leaves as it is".to_owned());
+        return refuse("has passed its fairness gate: its model needs no waiver".to_owned());
     }
     let (member, at) = (actor.name().to_owned(), unix_now());
     let waiver = StoredWaiver { job: job.id.clone(), member, reason: why.clone(), at };
     if !store.put_waiver(&waiver).await? {
         let by = found.waiver.map(|waiver| format!(" by {}", waiver.by)).unwrap_or_default();
-        return refuse(format!("was decided about before{by}: its model leaves"));
+        return refuse(format!("was already waived{by}: its model can be exported"));
     }
-    tracing::info!(job = %id, by = actor.name(), "a model may leave that did not pass");
+    tracing::info!(job = %id, by = actor.name(), "a fairness gate was waived");
     Ok(actor.note(store, Act::ModelWaived { job: job.id.clone(), reason: why }).await?)
 }
 
-/// What to do comes first: on its way to another machine the text may lose its end.
+/// Builds the refusal message. The remedy comes first, because the message may be truncated for remote clients.
 fn refusal(id: &str, found: &Fairness) -> String {
     let todo =
-        "(`aggregator fairness show` has the figures, `aggregator model waive` lets its model out)";
+        "(`aggregator fairness show` has the figures, `aggregator model waive` allows the export)";
     let mut lines = found.lines();
     lines.retain(|line| line.verdict != Verdict::Pass);
     lines.sort_by_key(|line| Reverse(line.verdict));
@@ -163,11 +163,11 @@ fn refusal(id: &str, found: &Fairness) -> String {
         return format!("job {id} ended before its groups were compared {todo}");
     }
     let lines: Vec<String> = lines.iter().map(ToString::to_string).collect();
-    format!("job {id} did not pass its gate {todo}: {}", lines.join("; "))
+    format!("job {id} did not pass its fairness gate {todo}: {}", lines.join("; "))
 }
 
-/// Whether one job compares at least what the other one does, as strictly and about the same people: nearly the same model
-/// may pass where others are counted.
+/// Whether `next` has all of the earlier job's criteria and groups, on the same population. A nearly identical model
+/// could pass on a different population.
 fn keeps_gate(was: &JobSpec, is: &JobSpec) -> bool {
     let (Some(old), Some(new)) = (&was.fairness, &is.fairness) else { return false };
     old.threshold == new.threshold
@@ -177,7 +177,7 @@ fn keeps_gate(was: &JobSpec, is: &JobSpec) -> bool {
         && was.data.groups.iter().all(|groups| is.data.groups.contains(groups))
 }
 
-/// Who has submitted a job. Of one that was submitted on the aggregator's own machine its own record alone knows the user.
+/// Returns the names of a job's submitter. For a locally submitted job, only the audit log has the system user.
 async fn submitters(store: &Store, job: &Job) -> Result<Vec<String>, StoreError> {
     let mut who = vec![job.submitter.clone()];
     if job.submitter == LOCAL {
@@ -194,7 +194,7 @@ async fn submitters(store: &Store, job: &Job) -> Result<Vec<String>, StoreError>
 
 /// The name of a person, who has one in all roles: `ada` for `researcher/ada` and for `local/ada (uid 1000)`.
 fn name(who: &str) -> &str {
-    // Whoever has the name now may be the same person in another role.
+    // A revoked submitter counts too, because the name's current holder may be the same person in another role.
     let who = member_of(who);
     let name = who.split_once('/').map_or(who, |(_, name)| name);
     name.split_once(" (uid ").map_or(name, |(name, _)| name)

@@ -1,7 +1,7 @@
-//! Jobs that compare groups of people: what is known of them, and whether their models may leave.
+//! The fairness results of stored jobs, and the gate on exporting their models.
 //!
-//! The same for commands, pages and calls from elsewhere. What follows from the certified sums is for `tributary-job` to
-//! say, and how it reads for `tributary-model-files`.
+//! Commands, the portal and remote calls share this code. `tributary-job` computes the metrics from the certified sums,
+//! and `tributary-model-files` formats them.
 
 pub mod gate;
 mod models_tried;
@@ -22,12 +22,12 @@ use crate::models::{lineage, published_sums};
 use crate::studies;
 use crate::view::View;
 
-/// Jobs that are looked at at a time: their plans are derived and equations solved, and rounds that run meanwhile need the
-/// machine, too.
+/// Limits concurrent computations of results. Each derives a plan and solves equations, and must leave processor time
+/// for running rounds.
 static LOOKS: Semaphore = Semaphore::const_new(2);
 
-/// What a job has found out about groups, and who let its model out; `None` of one that compares none. The job's state, which
-/// may have gigabytes, is read only where it is small and has what the sums do not say.
+/// Loads a job's fairness results and waiver, or returns `None` if it compares no groups. The state may be gigabytes,
+/// so it is read only for small models whose attribution needs the clip norm.
 ///
 /// # Errors
 /// From the store.
@@ -49,15 +49,15 @@ pub async fn of(
     gate::with_stated(store, id, job.spec(), found).await.map(Some)
 }
 
-/// How far training has moved a job's clip norm.
+/// Loads the factor by which adaptive clipping has changed a job's clip norm.
 async fn clip_factor(store: &Store, id: &str, plan: &Plan) -> Result<Option<f64>, StoreError> {
     let Some(CertifiedState { bytes, .. }) = store.state(id).await? else { return Ok(None) };
     let state = plan.read_state(&bytes).map_err(|_| StoreError::Corrupt("state.bytes"))?;
     Ok(state.clip_factor)
 }
 
-/// The same as far as somebody may know it: the results of a study are for whoever asked for it, as its model is. `None`
-/// also as long as groups are still to be compared.
+/// Loads the fairness results if `member` may see them. Like its model, a study's results are restricted to its
+/// requester. Also returns `None` while the comparison is pending.
 ///
 /// # Errors
 /// If what is stored cannot be read, or from the store.
@@ -77,7 +77,7 @@ pub async fn known_to(
         }
     }
     let found = if job.manifest.is_some() {
-        // Nobody closes it: an error cannot be.
+        // The semaphore is never closed, so this cannot fail.
         let _turn = LOOKS.acquire().await;
         match of(store, &job.id, &lineage::planned(job)?).await {
             // The job's status names the loss.
@@ -91,7 +91,7 @@ pub async fn known_to(
     Ok(found.filter(|found| is_over || found.checked.is_some()))
 }
 
-/// Where a job stands; with what it has found out about groups and its file, once it is over.
+/// Returns a job's status. For a finished job with fairness results, it includes them and the job file.
 ///
 /// # Errors
 /// As [`named`](crate::jobs::job_names::named) and [`known_to`].

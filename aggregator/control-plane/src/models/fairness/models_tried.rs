@@ -1,11 +1,11 @@
-//! How many models were trained before one passed: whoever tries often enough has one that passes by chance.
+//! Counts the models that were trained before one passed the gate, because with enough tries one passes by chance.
 
 use crate::jobs::StoredJob;
 use tributary_job::JobSpec;
 use tributary_store::{Store, StoreError};
 
-/// Jobs before this one that were to compare groups for the same label of the same dataset, and began. Those of other projects
-/// are not counted: the number is told to whoever sees this job.
+/// Counts the earlier started jobs with a fairness evaluation on the same label and dataset. Jobs of other projects are
+/// excluded, because every viewer of this job sees the count.
 ///
 /// # Errors
 /// From the store.

@@ -1,8 +1,9 @@
-//! The job of a model that treats groups unequally, once more: with `[repair]`, by which training leaves records out until
-//! the label is as frequent in one group as in another.
+//! Writes a repair job for a model that failed its fairness gate. With `[repair]`, training omits records until the
+//! label is equally frequent in all groups.
 //!
-//! Reweighing (Kamiran and Calders 2012, "Data preprocessing techniques for classification without discrimination",
-//! section 5) from counts that are public already: nobody looks at records for it. Knows no store.
+//! The method is reweighing (Kamiran and Calders 2012, "Data preprocessing techniques for classification without
+//! discrimination", section 5). It uses only published counts and reads no records. This module is independent of the
+//! store.
 
 use anyhow::{Context, bail, ensure};
 use tributary_job::JobSpec;
@@ -15,40 +16,40 @@ use tributary_model_files::card::Fairness;
 /// Longest name of a job, characters.
 const MAX_NAME: usize = 63;
 
-/// What the name of the next job ends with.
+/// The suffix of the repair job's name.
 const SUFFIX: &str = "-repaired";
 
-/// Digits of a rate: counts are not known any better.
+/// Rates are rounded to four decimals, because the counts are no more precise.
 const DIGITS: f64 = 1e4;
 
 /// If all rates are above this, leaving records out changes less than another draw of the noise.
 const HARDLY_ANY: f64 = 0.95;
 
-/// The file of the next job, from that of one which has found this out about its groups.
+/// Returns the repair job's file, given the original job's file and fairness results.
 ///
 /// # Errors
-/// Why no records can be left out to bring its groups together.
+/// With the reason why omitting records cannot reduce the gap.
 pub fn repaired(id: &str, file: &str, found: &Fairness) -> anyhow::Result<String> {
     let mut spec = JobSpec::from_toml(file).with_context(|| format!("the file of job {id}"))?;
     let checked = found.checked.as_ref();
     let checked = checked.with_context(|| {
-        format!("job {id} ended before its groups were compared: there are no counts to go by")
+        format!("job {id} ended before its groups were compared: there are no counts to base a repair on")
     })?;
     let figures = open_column(checked)
-        .with_context(|| format!("job {id} has passed its gate: there is nothing to repair"))?;
+        .with_context(|| format!("job {id} has passed its fairness gate: there is nothing to repair"))?;
     let by = &figures.column;
     let is_done = spec.repair.as_ref().is_some_and(|repair| repair.by == *by);
     ensure!(
         !is_done,
-        "job {id} left records out by {by} already, and would leave out the same ones again: what is left of the gap has \
+        "job {id} already left records out by {by}, and would leave out the same ones again: the remaining gap has \
          other causes"
     );
     let repair = rates(figures)?;
     let share = 100.0 * repair.share;
-    // A column has any name, and a comment ends with its line.
+    // Sanitise the column name, because a newline in it would end the TOML comment.
     let lost = spec.repair.as_ref().map(|old| {
         format!(
-            "\n# ATTENTION: job {id} left records out by {}, and this one no longer does: a job can do so by one column alone.",
+            "\n# ATTENTION: job {id} left records out by {}, and this one no longer does: a job can do so by only one column.",
             printable(&old.by)
         )
     });
@@ -58,25 +59,29 @@ pub fn repaired(id: &str, file: &str, found: &Fairness) -> anyhow::Result<String
     spec.validate().context("the job with [repair] cannot run")?;
     let (by, lost) = (printable(by), lost.unwrap_or_default());
     Ok(format!(
-        "# Job {id} once more. Training leaves records out ([repair]), so that positive labels are as frequent in one group\n\
-         # of {by} as in another; it sees about {share:.0} % of the records. The rates follow from counts that job {id} has\n\
-         # published: nobody has looked at records for them. Whether it helps says the gate of this job, which has a cost of its\n\
-         # own; often the model is a little less accurate. `aggregator job submit` takes this file.{lost}\n\n{}",
+        "# Job {id} once more. Training leaves records out ([repair]), so that positive labels are as frequent in \
+         one group\n\
+         # of {by} as in another; it sees about {share:.0} % of the records. The rates follow from counts that job \
+         {id} has\n\
+         # published: no records were read for them. This job's gate shows whether the repair helps. The job has a \
+         cost of its\n\
+         # own; often the model is a little less accurate. `aggregator job submit` takes this file.{lost}\n\n\
+         {}",
         spec.to_full_toml()?
     ))
 }
 
-/// The groups of the first line that does not hold, as far as anybody can tell.
+/// Returns the group metrics for the first gate criterion that did not pass.
 fn open_column(checked: &Checked) -> Option<&GroupFigures> {
     let open = checked.lines.iter().find(|line| line.verdict != Verdict::Pass)?;
     checked.figures.iter().find(|figures| figures.column == open.line.by)
 }
 
-/// Which share of each group's negative and positive records is kept: `P(group) P(label) / P(group, label)`, the largest
-/// of them 1.
+/// Computes the fraction of each group's negative and positive records to keep: `P(group) P(label) / P(group, label)`,
+/// scaled so that the largest is 1.
 fn rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
     let by = figures.column.clone();
-    // The last one has whoever is in none of the job's groups. They are all kept.
+    // The last entry counts the records outside all of the job's groups. They are all kept.
     let (others, groups) = match figures.groups.split_last() {
         Some((last, groups)) if last.name == OTHER => (last.records.max(0.0), groups),
         _ => bail!("nothing was counted by {by}"),
@@ -104,8 +109,8 @@ fn rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
     Ok(RepairSpec { by, keep, share: rounded((kept + others) / (all + others)) })
 }
 
-/// A group's negative and positive records. Noise may have made one more than all; where either cannot be told from it,
-/// nothing can be divided by it.
+/// Returns a group's negative and positive counts, clamped because noise can push one above the total. Fails if either
+/// is indistinguishable from noise, since the rates divide by it.
 fn counts(group: &GroupFigure) -> anyhow::Result<[f64; 2]> {
     let GroupFigure { name, records, positives, figures } = group;
     let positives = positives.clamp(1.0, records.max(1.0));
@@ -116,8 +121,8 @@ fn counts(group: &GroupFigure) -> anyhow::Result<[f64; 2]> {
     ] {
         ensure!(
             figures.contains_key(&metric),
-            "too few {label} records of {name} (about {records:.0}) for the noise of this job: nobody can say which share \
-             to leave out. More records, or a smaller fairness.noise_multiplier, would tell"
+            "too few {label} records of {name} (about {records:.0}) for the noise of this job: the share to leave \
+             out cannot be estimated. Use more records, or a smaller fairness.noise_multiplier"
         );
     }
     Ok([negatives, positives])

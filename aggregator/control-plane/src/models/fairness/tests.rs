@@ -1,4 +1,4 @@
-//! Models that did not pass: who gets them, who lets them out, and the job that comes next.
+//! Tests of blocked models: export, waivers and repair jobs.
 
 use maud::Render as _;
 use tributary_job::JobSpec;
@@ -23,7 +23,7 @@ async fn store() -> (tempfile::TempDir, Store) {
     (dir, store)
 }
 
-/// Somebody with a role tries to let a model out.
+/// Requests a waiver as the user `who`.
 async fn decide(store: &Store, id: &str, who: &str) -> Result<(), String> {
     let member: Member = who.parse().unwrap();
     let done = waive(store, id, "A pilot", Some(&member), &actor(who)).await;
@@ -39,7 +39,7 @@ async fn a_model_that_did_not_pass_stays_until_somebody_else_lets_it_out() {
         export::card(&store, &job).await.unwrap_err().to_string(),
     ] {
         for part in [
-            "job unfair did not pass its gate",
+            "job unfair did not pass its fairness gate",
             "`aggregator fairness show`",
             "`aggregator model waive`",
             "true positive rate by sex: male 0.800, female 0.500; difference 0.3",
@@ -70,7 +70,7 @@ async fn a_model_that_did_not_pass_stays_until_somebody_else_lets_it_out() {
     assert_eq!(export::card(&store, &job).await.unwrap(), card);
 }
 
-/// Where adaptive clipping has moved the clip norm to is in the state alone.
+/// Only the state holds the clip norm that adaptive clipping has reached.
 #[tokio::test]
 async fn what_is_said_of_agencies_is_what_the_whole_state_says() {
     let (_dir, store) = store().await;
@@ -90,7 +90,7 @@ async fn what_is_said_of_agencies_is_what_the_whole_state_says() {
     assert_ne!(fixed, Some(said), "the clip norm does not matter here");
 }
 
-/// On the aggregator's own machine everybody submits as `local`.
+/// All local users submit as `local`.
 #[tokio::test]
 async fn nobody_lets_an_own_model_out_by_another_way() {
     let (_dir, store) = store().await;
@@ -102,7 +102,7 @@ async fn nobody_lets_an_own_model_out_by_another_way() {
     assert!(refused.contains("submitted by local/ada (uid 1000)"), "{refused}");
     for job in ["here", "there"] {
         let own = waive(&store, job, "A pilot", None, &actor("local/ada (uid 1000)")).await;
-        assert!(own.unwrap_err().to_string().contains("another operator decides"), "{job}");
+        assert!(own.unwrap_err().to_string().contains("another operator must decide"), "{job}");
         waive(&store, job, "A pilot", None, &actor("local/bob (uid 1001)")).await.unwrap();
     }
 }
@@ -114,14 +114,14 @@ async fn only_what_is_kept_in_can_be_let_out() {
     let card = export::trained_model(&store, &fine).await.unwrap().card;
     assert!(card.fairness.unwrap().passes());
     let refused = decide(&store, "fair", "operator/bob").await.unwrap_err();
-    assert!(refused.contains("has passed its gate"), "{refused}");
+    assert!(refused.contains("has passed its fairness gate"), "{refused}");
     let refused = decide(&store, "fair", "operator/local").await.unwrap_err();
     assert!(refused.contains("submitted by local"), "{refused}");
     lineage::tests::add(&store, "plain", None, &[&["north", "east"]]).await;
     let refused = decide(&store, "plain", "operator/bob").await.unwrap_err();
     assert!(refused.contains("compares no groups"), "{refused}");
 
-    // Nobody has counted, and so nobody knows.
+    // No fairness round has run, so the verdict is unknown.
     let short = add(&store, "short", "local", None).await;
     let refused = export::trained_model(&store, &short).await.err().unwrap().to_string();
     assert!(refused.contains("ended before its groups were compared"), "{refused}");
@@ -194,7 +194,7 @@ async fn a_status_says_how_groups_are_treated_once_the_job_is_over() {
     assert!(listed.iter().all(|status| status.fairness.is_none()));
 }
 
-/// What a job says whose gate does not hold, with so many records and positive ones of women and men.
+/// Returns the results of a failed gate, given the total and positive record counts of women and men.
 fn found(women: [f64; 2], men: [f64; 2]) -> Fairness {
     let line = GateSpec {
         metric: Metric::SelectionRate,
@@ -225,7 +225,7 @@ fn found(women: [f64; 2], men: [f64; 2]) -> Fairness {
     Fairness { checked: Some(checked), ..Fairness::default() }
 }
 
-/// In a drawing, a table and a text.
+/// Covers the chart, the table and the text.
 #[test]
 fn names_of_groups_turn_no_text_around() {
     let mut odd = found([1000.0, 200.0], [1000.0, 400.0]);
@@ -262,7 +262,7 @@ fn the_next_job_leaves_out_what_makes_one_group_unlike_the_other() {
     // Noise may have counted more positive records than there are.
     let (first, odd) = (fair(), found([1000.0, 1200.0], [1000.0, 400.0]));
     for (file, found, says) in [
-        (text.as_str(), found([1000.0, 200.0], [1000.0, 400.0]), "by sex already"),
+        (text.as_str(), found([1000.0, 200.0], [1000.0, 400.0]), "already left records out by sex"),
         (first.as_str(), odd, "too few negative records of female"),
         (
             first.as_str(),

@@ -1,7 +1,7 @@
-//! Which agency was in which certified round of a job: all that a lineage needs of a record, which is far
-//! longer. It is read in parts, and kept for the jobs that were looked at last.
+//! The agencies in each certified round of a job, which is all that a lineage needs from the much longer job log. The
+//! log is read in batches, and the result is cached for recently used jobs.
 //!
-//! Verifies nothing: that is for whoever has the evidence.
+//! This module verifies nothing; verification works on the exported evidence.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,42 +10,42 @@ use tributary_store::{Store, StoreError};
 
 use super::rounds::round;
 
-/// Jobs of which it is kept.
+/// Maximum number of jobs in the cache.
 const KEPT: usize = 32;
 
-/// Lines that are in memory at a time; tests have several such parts.
+/// The number of log lines per batch. It is small in tests, so that they cover several batches.
 const LINES: u64 = if cfg!(test) { 2 } else { 256 };
 
-/// By job, the one that was read last in front.
+/// The cache by job identifier, most recently used first.
 static KNOWN: Mutex<VecDeque<(String, Arc<Attendance>)>> = Mutex::new(VecDeque::new());
 
-/// How much of a record is read.
+/// The part of a job log to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reading {
     /// Every line.
     Whole,
-    /// The lines that came since it was read last.
+    /// Only the lines appended since the cached result.
     New,
 }
 
-/// A job's rounds as far as its record was read.
+/// The participation in a job's rounds, as far as its log has been read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Attendance {
     /// Numbers of the certified rounds, in order.
     rounds: Vec<u32>,
-    /// Those with each agency in their sum.
+    /// For each agency, the rounds whose sums include it.
     by_agency: BTreeMap<String, Vec<u32>>,
-    /// Lines that were read.
+    /// The number of lines read.
     lines: u64,
-    /// The last of them. It has the hash of those before, and so tells this record from any other.
+    /// The last line read. It contains the hash of the earlier ones, and so identifies the log.
     last_line: String,
 }
 
 impl Attendance {
-    /// Of a job as it is now.
+    /// Loads a job's current participation.
     ///
     /// # Errors
-    /// From the store, or for a line that is no entry.
+    /// From the store, or if a log line is malformed.
     pub async fn of(store: &Store, id: &str, reading: Reading) -> Result<Arc<Self>, StoreError> {
         let mut known = Arc::<Self>::default();
         if let Some(kept) = kept(id).filter(|_| reading == Reading::New) {
@@ -72,7 +72,7 @@ impl Attendance {
         self.rounds.last().copied()
     }
 
-    /// How many rounds come before this one, and in which of them each agency was.
+    /// Returns the number of rounds before `end`, and each agency's rounds among them.
     pub fn before(&self, end: u32) -> (u32, BTreeMap<&str, &[u32]>) {
         fn until(rounds: &[u32], end: u32) -> &[u32] {
             rounds.split_at(rounds.partition_point(|round| *round < end)).0
@@ -81,7 +81,7 @@ impl Attendance {
         (until(&self.rounds, end).len() as u32, each.collect())
     }
 
-    /// Takes the next lines, up to the one with this number.
+    /// Adds the next batch of lines, which ends before line `end`.
     fn add(&mut self, lines: Vec<String>, end: u64) -> Result<(), StoreError> {
         for line in lines {
             if let Some((round, survivors)) = round(&line)? {
@@ -111,7 +111,7 @@ mod tests {
 
     const ID: &str = "attended";
 
-    /// What is read of a store of its own with this record.
+    /// Loads the participation from a new store with this job log.
     async fn read(lines: &[String], reading: Reading) -> Result<Arc<Attendance>, StoreError> {
         let (_dir, store) = store().await;
         store.submit(ID, "toy", "", "local", 1, None).await.unwrap();
@@ -135,14 +135,14 @@ mod tests {
         let mut spoilt = one.clone();
         spoilt[1] = "whoever reads this fails".to_owned();
         assert!(read(&spoilt, Reading::Whole).await.is_err());
-        // Tests beside this one may have taken its place among those that are kept.
+        // Concurrent tests may have evicted this job from the cache.
         let mut goes_on = false;
         for _ in 0..5 {
             assert_eq!(read(&one[..3], Reading::New).await.unwrap().last(), Some(2));
             goes_on |= read(&spoilt, Reading::New).await.is_ok_and(|found| found == all);
         }
         assert!(goes_on, "lines that were read before are read again");
-        // As after a backup was restored, and the job went another way.
+        // Simulate a job log that diverged after a backup was restored.
         assert!(!read(&other, Reading::New).await.unwrap().before(9).1.contains_key("east"));
     }
 }

@@ -1,4 +1,4 @@
-//! Which models and answers have a dataset in them.
+//! Finds the models and answers that used a dataset.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
@@ -14,7 +14,7 @@ use crate::jobs::StoredJob;
 use crate::jobs::archived::ArchiveSummary;
 use crate::view::View;
 
-/// What an agency's dataset is in.
+/// The models and answers that used an agency's dataset.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatasetUses {
     /// Agency and name, as in `nih/flights`.
@@ -24,7 +24,7 @@ pub struct DatasetUses {
     pub withdrawn: Option<String>,
     /// Models, the oldest first.
     pub models: Vec<Use>,
-    /// Answers to questions, the oldest first.
+    /// Answers to queries, the oldest first.
     pub answers: Vec<Use>,
 }
 
@@ -36,15 +36,15 @@ pub struct Use {
     /// The job whose model brought the dataset in, if its own rounds did not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub through: Option<String>,
-    /// To whom the model was given, the oldest first.
+    /// The model's exports, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub given: Vec<Given>,
 }
 
-/// Everything that has this dataset of this agency in it, whether it was given out or not.
+/// Finds all visible models and answers that used an agency's dataset, whether exported or not.
 ///
 /// # Errors
-/// From the store, or if what is stored does not hold.
+/// From the store, or if the stored data is invalid.
 pub async fn uses(view: &View, agency: &str, dataset: &str) -> Result<DatasetUses, OperationError> {
     let store = view.store();
     let withdrawals = store.withdrawals().await?;
@@ -79,7 +79,7 @@ pub async fn uses(view: &View, agency: &str, dataset: &str) -> Result<DatasetUse
         let mut line = successors(Some(job), before);
         let Some(first) = line.find(|job| direct.contains(job.id.as_str())) else { continue };
         let through = (first.id != job.id).then(|| first.id.clone());
-        // One that goes on from another's model has one of its own from its first round on.
+        // A continuing job has its own model only from its first round on.
         if through.is_some()
             && ArchiveSummary::from_job(job)?.is_none_or(|summary| summary.rounds == 0)
             && store.summed_rounds(&job.id).await?.is_empty()
@@ -93,7 +93,8 @@ pub async fn uses(view: &View, agency: &str, dataset: &str) -> Result<DatasetUse
     Ok(found)
 }
 
-/// The same for a dataset that somebody has typed: that nothing has it in it is no answer where there is no such dataset.
+/// Finds the uses of a dataset that a user has named. An unknown name is an error, so that a typo is not reported as an
+/// unused dataset.
 ///
 /// # Errors
 /// As [`uses`], and [`OperationError::Unknown`].
@@ -114,9 +115,9 @@ pub(super) async fn uses_of_known(
     let names = offered.iter().map(|offer| format!("{}/{}", offer.agency, offer.dataset));
     let names: Vec<String> = names.collect();
     let meant = nearest(name, names.iter().map(String::as_str));
-    let meant = meant.map(|meant| format!("; is {meant} meant?")).unwrap_or_default();
+    let meant = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
     Err(OperationError::Unknown(format!(
-        "{name} is not on offer, and nothing has ever used it{meant}. `aggregator catalogue search` shows what there is"
+        "{name} is not offered, and no job has ever used it{meant}. `aggregator catalogue search` lists the available datasets"
     )))
 }
 

@@ -1,7 +1,7 @@
-//! Where models and answers come from, and which of them have a dataset in them: put together from what the store has.
+//! Assembles from the store the lineage of models and answers, and the uses of a dataset.
 //!
-//! The same for the command line beside the service and for calls from elsewhere. What a lineage is, and what a model
-//! inherits, is for `tributary-model-files` to say; nothing here decides who may use what.
+//! Local and remote calls share this code. `tributary-model-files` defines a lineage and what a model inherits. This
+//! module does not decide who may use a dataset.
 
 mod attendance;
 mod dataset;
@@ -30,39 +30,38 @@ use crate::view::View;
 pub use dataset::{DatasetUses, Use, uses};
 pub use rounds::last_round;
 
-/// Lineages that are put together at a time for people elsewhere. Each may read whole records, and rounds that run
-/// meanwhile need the machine, too.
+/// Limits concurrent lineage requests. Each may read whole job logs, and must leave processor time for running rounds.
 static TRACES: Semaphore = Semaphore::const_new(2);
 
-/// Longest report that fits into one message with all that is around it, bytes.
+/// Maximum report size in bytes, which leaves room for the enclosing message.
 const MAX_REPORT: usize = MAX_MESSAGE_BYTES - 1024;
 
-/// Where a model or an answer comes from, and to whom it went.
+/// The lineage of a model or answer, with its exports.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Origin {
     /// The job's identifier.
     pub id: String,
-    /// Where it comes from. Cards are without their columns, which the catalogue has, and signed releases.
+    /// The lineage. Its dataset cards omit their columns, which the catalogue and signed releases have.
     pub lineage: Lineage,
-    /// To whom its model was given, the oldest first.
+    /// The model's exports, oldest first.
     pub given: Vec<Given>,
 }
 
-/// A model file that was given out.
+/// One export of a model file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Given {
     /// SHA-256 of the file, hex.
     pub sha256: String,
-    /// Role and name, or `local` for somebody on the aggregator's own machine.
+    /// The recipient's role and name, or `local` for a user on the aggregator's own machine.
     pub to: String,
-    /// When, RFC 3339.
+    /// The time of the export, in RFC 3339 format.
     pub at: String,
 }
 
 /// A report as one JSON object, as `aggregator lineage --json` prints it: an [`Origin`], or [`DatasetUses`].
 ///
 /// # Errors
-/// [`OperationError::Unknown`] for what is not here, and as [`of`].
+/// [`OperationError::Unknown`] for an unknown job or dataset, and as [`of`].
 pub async fn report(view: &View, traced: &Traced) -> Result<String, OperationError> {
     let store = view.store();
     let json = match traced {
@@ -80,12 +79,12 @@ pub async fn report(view: &View, traced: &Traced) -> Result<String, OperationErr
     json.map_err(|error| OperationError::Refused(error.to_string()))
 }
 
-/// The same for somebody elsewhere.
+/// Builds the report for an API reply, within the limits on concurrency and message size.
 ///
 /// # Errors
 /// As [`report`], and [`OperationError::Refused`] for one that is too long to be sent.
 pub async fn message(view: &View, traced: &Traced) -> Result<String, OperationError> {
-    // Nobody closes it: an error cannot be.
+    // The semaphore is never closed, so this cannot fail.
     let _turn = TRACES.acquire().await;
     let json = report(view, traced).await?;
     if json.len() > MAX_REPORT {
@@ -97,7 +96,7 @@ pub async fn message(view: &View, traced: &Traced) -> Result<String, OperationEr
     Ok(json)
 }
 
-/// Where a job's model or answer comes from, and to whom it went.
+/// Loads the lineage and the exports of a job's model or answer.
 async fn origin(store: &Store, job: StoredJob) -> Result<Origin, OperationError> {
     let mut lineage = shown(store, &job).await?;
     let earlier = lineage.earlier.iter_mut().flat_map(|job| &mut job.datasets);
@@ -107,16 +106,15 @@ async fn origin(store: &Store, job: StoredJob) -> Result<Origin, OperationError>
     Ok(Origin { id: job.id.clone(), lineage, given })
 }
 
-/// The lineage of a job's model or answer as it is now, with that of each job whose model it went on from.
+/// Loads the current lineage of a job's model or answer, including its predecessors.
 ///
 /// # Errors
-/// [`OperationError::Refused`] if the job has no certified round, or what is stored does not hold.
+/// [`OperationError::Refused`] if the job has no certified round, or the stored data is invalid.
 pub async fn of(store: &Store, job: &Job) -> Result<Lineage, OperationError> {
     read(store, job, Reading::Whole).await
 }
 
-/// The same for whoever looks at it: of records that were read before, only the lines that came since are read. What is
-/// signed comes from [`of`].
+/// Loads the lineage for display, reading only the job log lines that are not cached yet. Signed documents use [`of`].
 ///
 /// # Errors
 /// As [`of`].
@@ -129,7 +127,7 @@ async fn read(store: &Store, job: &Job, reading: Reading) -> Result<Lineage, Ope
     let mut earlier: Vec<StoredJob> = Vec::new();
     let mut next = job.from_job.clone();
     while let Some(id) = next {
-        // Whoever sees a job sees these: a model does not leave its project.
+        // A viewer of a job may also see its predecessors, because a model never leaves its project.
         let other = job_names::job(&View::whole(store), &id).await?;
         next = other.from_job.clone();
         earlier.push(other);
@@ -141,7 +139,7 @@ async fn read(store: &Store, job: &Job, reading: Reading) -> Result<Lineage, Ope
     link(store, job, &withdrawals, from, reading).await
 }
 
-/// One job of the line.
+/// Builds one job's lineage on top of its predecessor's, `from`.
 async fn link(
     store: &Store,
     job: &Job,
@@ -172,7 +170,8 @@ async fn link(
         .map_err(|error| OperationError::Refused(format!("job {}: {error}", job.id)))
 }
 
-/// What a lineage needs of a job's record and sums: the number of rounds behind its model, and each agency's rounds.
+/// Returns the data that a lineage needs from a job's log and sums: the number of rounds behind its model, and each
+/// agency's rounds.
 pub(super) async fn attendance_to_archive(
     store: &Store,
     job: &Job,
@@ -183,7 +182,7 @@ pub(super) async fn attendance_to_archive(
     Ok((seen, present.into_iter().map(|(name, own)| (name.to_owned(), own.to_vec())).collect()))
 }
 
-/// The lineage of a model that has datasets in it which their agencies have withdrawn since; `None` of every other one.
+/// Returns a model's lineage if any of its datasets has been withdrawn, and `None` otherwise.
 ///
 /// # Errors
 /// As [`of`].
@@ -196,7 +195,7 @@ pub async fn withdrawn(store: &Store, job: &Job) -> Result<Option<Lineage>, Oper
     Ok(is_marked.then_some(lineage))
 }
 
-/// A job as it was begun.
+/// Parses a started job's manifest and derives its plan.
 pub fn planned(job: &Job) -> Result<tributary_job::Job, OperationError> {
     let refuse = |problem: String| OperationError::Refused(format!("job {}: {problem}", job.id));
     let manifest = job.manifest.as_deref();

@@ -9,11 +9,11 @@ use tributary_store::{Store, StoreError};
 use crate::error::OperationError;
 use crate::models::published_sums;
 
-/// Lines that are read at a time by whoever looks for one.
+/// The number of log lines per batch in a search.
 const LINES: u64 = 16;
 
-/// How many secure rounds the job's exported parameters have seen, or its answer, when this is the last certified one.
-/// The state is not read for it: it may have gigabytes.
+/// Returns the number of rounds that contributed to a job's exported parameters or answer, given its last certified
+/// round. The state, which may be gigabytes, is not read.
 ///
 /// # Errors
 /// From the store.
@@ -41,8 +41,8 @@ pub(super) async fn behind_at_most(
     }
 }
 
-/// Whether an agency's vectors are in a job's model or answer. Mostly the first round says so, and the others are not looked
-/// at: a dataset may be in a thousand jobs.
+/// Whether an agency contributed to a job's model or answer. The search stops at the first match, usually the first
+/// round, because a dataset may be in a thousand jobs.
 ///
 /// # Errors
 /// From the store.
@@ -68,7 +68,7 @@ pub(super) async fn have(
     Ok(false)
 }
 
-/// Number of a job's last certified round, from the end of its record.
+/// Number of a job's last certified round, from the end of its log.
 ///
 /// # Errors
 /// From the store.
@@ -83,7 +83,7 @@ pub async fn last_round(store: &Store, id: &str) -> Result<Option<u32>, StoreErr
     Ok(None)
 }
 
-/// A certified round in a line of the record; `None` in one about something else.
+/// Parses the round number and survivors from a job log line. Returns `None` for other kinds of entry.
 pub(super) fn round(line: &str) -> Result<Option<(u32, Vec<String>)>, StoreError> {
     let corrupt = |_| StoreError::Corrupt("record.line");
     let entry: Entry = serde_json::from_str(line).map_err(corrupt)?;

@@ -1,11 +1,12 @@
-//! What agencies said about their datasets in a job and after it, as the store has it.
+//! Loads the agencies' source statements and dataset withdrawals for a job.
 
 use tributary_job::Job;
 use tributary_job::catalogue::card_digest;
 use tributary_job::source::{SignedSource, SignedWithdrawal, SourceStatement};
 use tributary_store::{Store, StoreError, StoredSource, StoredWithdrawal};
 
-/// Everything that agencies said in a job, in order. A card that came only after its agency had accepted is added.
+/// Loads a job's source statements in order, adding any dataset card that arrived after its agency had accepted the
+/// job.
 ///
 /// # Errors
 /// From the store.
@@ -23,11 +24,11 @@ pub async fn said(store: &Store, job: &str) -> Result<Vec<SignedSource>, StoreEr
     Ok(all)
 }
 
-/// Which datasets of the job with this manifest were withdrawn since. A word that an agency signed with another key than
-/// in the job is not among them: nobody could check it by the job.
+/// Loads the withdrawals of the datasets in this manifest. One that is signed with a key other than the roster's is
+/// omitted, because it could not be verified against the job.
 ///
 /// # Errors
-/// From the store, or if the manifest is none.
+/// From the store, or if the manifest is malformed.
 pub async fn withdrawn(store: &Store, manifest: &str) -> anyhow::Result<Vec<SignedWithdrawal>> {
     let all = store.withdrawals().await?;
     if all.is_empty() {
@@ -43,15 +44,15 @@ pub async fn withdrawn(store: &Store, manifest: &str) -> anyhow::Result<Vec<Sign
     Ok(all.into_iter().map(signed).filter(|gone| gone.verify_in(&job).is_ok()).collect())
 }
 
-/// A source as it was stored.
+/// Parses a stored source statement.
 ///
 /// # Errors
-/// If it is none.
+/// If it is malformed.
 pub fn read(source: &StoredSource) -> Result<SignedSource, StoreError> {
     serde_json::from_str(&source.text).map_err(|_| StoreError::Corrupt("source.text"))
 }
 
-/// The card that a statement names, if it is here.
+/// Returns the dataset card that a statement names, if it is stored.
 ///
 /// # Errors
 /// From the store.

@@ -1,4 +1,4 @@
-//! Origins over a store with made-up jobs: their records say who was in which round, and agencies sign for themselves.
+//! Tests of lineage on a store with synthetic job logs and signed source statements.
 
 use tributary_coordinator::record::{KIND_ROUND, RoundEntry};
 use tributary_evidence::WITHDRAWALS;
@@ -25,7 +25,7 @@ pub(crate) async fn store() -> (tempfile::TempDir, Store) {
     (dir, store)
 }
 
-/// Adds a job that is over, with the survivors of each of its rounds; `from` is the one that it went on from.
+/// Adds a job that is over, with the survivors of each of its rounds; `from` is its predecessor.
 pub(crate) async fn add(
     store: &Store,
     id: &str,
@@ -80,7 +80,7 @@ pub(crate) async fn add(
     job
 }
 
-/// What `north` says in a job, of which it names this card.
+/// Returns the source statement of `north` for a job, naming this card.
 fn said(job: &Planned, card: &[u8]) -> StoredSource {
     let statement = SourceStatement {
         version: SourceStatement::VERSION,
@@ -193,7 +193,7 @@ async fn a_mistyped_dataset_is_not_said_to_be_in_nothing() {
     };
     assert!(of("flights").await.unwrap().contains("\"models\":[]"));
     let mistyped = of("flight").await.unwrap_err();
-    assert!(mistyped.contains("is nih/flights meant?"), "{mistyped}");
+    assert!(mistyped.contains("did you mean nih/flights?"), "{mistyped}");
 }
 
 #[tokio::test]

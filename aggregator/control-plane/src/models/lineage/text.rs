@@ -1,17 +1,18 @@
-//! Origins for people at a terminal, around what a [`Lineage`](tributary_model_files::provenance::Lineage) says of itself.
+//! Formats lineage reports for a terminal, around the display form of a
+//! [`Lineage`](tributary_model_files::provenance::Lineage).
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::{DatasetUses, Given, Origin, Use};
 
-/// Names that are listed before the rest is only counted.
+/// Maximum number of items listed. The rest are only counted.
 const MOST: usize = 20;
 
 /// Digits of a file's hash that are shown.
 const DIGITS: usize = 8;
 
-/// Where a model or an answer comes from.
+/// Formats the lineage of a model or answer.
 pub fn origin(origin: &Origin) -> String {
     let Origin { id, lineage, given } = origin;
     let mut out = String::new();
@@ -24,7 +25,7 @@ pub fn origin(origin: &Origin) -> String {
     format!("{out}\n{lineage}")
 }
 
-/// What a dataset is in.
+/// Formats the uses of a dataset.
 pub fn uses(uses: &DatasetUses) -> String {
     let DatasetUses { dataset, withdrawn, models, answers } = uses;
     let (some, others) = (count(models.len(), "model"), count(answers.len(), "answer"));
@@ -34,7 +35,7 @@ pub fn uses(uses: &DatasetUses) -> String {
         line(&mut out, "withdrawn", &text);
     }
     for Use { job, through, given } in models {
-        let through = through.as_ref().map(|other| format!(", which went on from {other}"));
+        let through = through.as_ref().map(|other| format!(", which continued from {other}"));
         let text = format!("{job}{}: given to {}", through.unwrap_or_default(), given_to(given));
         line(&mut out, "model", &text);
     }
@@ -50,12 +51,12 @@ fn given_to(given: &[Given]) -> String {
         let file = given.sha256.get(..DIGITS).unwrap_or_default();
         format!("{} on {} (file {file})", given.to, given.day())
     };
-    // Whoever has taken it several times in a day is named once.
+    // List a recipient once per file and day.
     let mut named = BTreeSet::new();
     listed(given.iter().map(one).filter(|one| named.insert(one.clone())).collect())
 }
 
-/// The first ones, and how many more there are.
+/// Joins the first items and counts the rest.
 fn listed(mut all: Vec<String>) -> String {
     let more = all.len().saturating_sub(MOST);
     all.truncate(MOST);

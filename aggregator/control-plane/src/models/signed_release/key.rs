@@ -1,7 +1,7 @@
-//! The key that signs releases, and the aggregator's word for it.
+//! The release signing key, and the aggregator's certification of it.
 //!
-//! A key of its own, because other software cannot check that of the protocol. Who has pinned the aggregator's key believes
-//! this one by the signature in `release-key.json`.
+//! The key is separate because other software cannot verify signatures of the protocol key. A party that has pinned the
+//! aggregator's key trusts this one through the signature in `release-key.json`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// With the key in this file, which is made if it is not there.
+    /// Loads the key from a file, or creates it if the file is missing.
     ///
     /// # Errors
     /// If it cannot be read or made, or others may read it.
@@ -30,7 +30,8 @@ impl Signer {
         Ok(Self { key: ReleaseKey::load_or_create(key)?, identity })
     }
 
-    /// The public key, signed with the aggregator's identity, and whose that is: canonical JSON.
+    /// Returns canonical JSON with the public release key, the aggregator's signature on it, and the aggregator's
+    /// public key.
     ///
     /// # Errors
     /// If it cannot be written as JSON.

@@ -1,7 +1,7 @@
-//! A signed release: the model of a job in one folder with everything that says where it comes from.
+//! Builds a signed release: a folder with a job's model and its provenance.
 //!
-//! What is in the papers, and in which forms, is for `tributary-model-files` to say. Here they get their model, their key and
-//! their reader.
+//! `tributary-model-files` defines the provenance documents. This module supplies the model and the key, and records
+//! the recipient.
 
 pub mod key;
 #[cfg(test)]
@@ -23,12 +23,11 @@ use crate::models::transfer::file_sender::FileSender;
 use crate::unix_now;
 use key::Signer;
 
-/// The files of a job's signed release, for this member: the model as `aggregator model export` gives it, its papers,
-/// and a signature over all of them. `key` is the file of the key that signs, which is made if it is not there;
-/// `identity` vouches for it.
+/// Builds a job's signed release for `member`: the exported model, its provenance documents, and a signature over all
+/// files. `key` is the path of the release key, which is created if missing; `identity` certifies that key.
 ///
-/// The whole model is in memory until it is sent, once; of adapters a second time, in the form in which others load
-/// them. Everything else is small.
+/// The model is held in memory once until it is sent. Adapters are held a second time, in the format that other
+/// software loads. All other files are small.
 ///
 /// # Errors
 /// If the job is not over or has no model, and from the store or the key's file.
@@ -52,7 +51,7 @@ pub async fn files(
         files.push((MODEL.to_owned(), model));
         anyhow::Ok((hash, release_files(&lineage, &card, files, &signer, &at)?))
     };
-    // Seconds of hashing, where a model has gigabytes.
+    // Hashing a model of gigabytes takes seconds.
     let (hash, files) = tokio::task::spawn_blocking(make).await??;
     export::note_export(store, job, &hash, member).await?;
     let mut sender = FileSender::new(store.clone());

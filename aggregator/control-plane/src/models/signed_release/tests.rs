@@ -1,4 +1,4 @@
-//! What a person gets of a released job.
+//! Tests of the contents of a signed release.
 
 use std::fs;
 

@@ -1,6 +1,6 @@
-//! Files on their way as one tar, which every system can unpack. They pass in pieces and are never together in memory.
+//! Streams files as one tar archive, which every system can unpack, without holding them in memory.
 //!
-//! Knows no lines and no folders.
+//! This module is independent of the network and the file system.
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,8 @@ const BLOCK: u64 = 512;
 /// Two empty blocks, which end a tar.
 static END: [u8; 2 * BLOCK as usize] = [0; 2 * BLOCK as usize];
 
-/// The files, in a folder of this name, as of this moment (Unix seconds): bytes of the whole tar, and its pieces.
+/// Packs the files under `folder` with the modification time `modified_at`, in Unix seconds. Returns the archive's size
+/// in bytes and its chunks.
 pub fn tar(
     files: FileSender,
     folder: String,
@@ -33,19 +34,19 @@ pub fn tar(
     (bytes + 2 * BLOCK, pieces.chain(end))
 }
 
-/// Where a tar stands.
+/// The state of an archive that is being written.
 struct Packer {
     folder: String,
     at: u64,
     /// Files that have not begun.
     files: VecDeque<(String, u64)>,
-    /// Bytes of the one that has, and how many of them are still to come.
+    /// The current file's size and its remaining bytes.
     bytes: u64,
     left: u64,
 }
 
 impl Packer {
-    /// A piece with what stands around it.
+    /// Returns a chunk with any header before it and padding after it.
     fn pack(&mut self, piece: FileChunk) -> anyhow::Result<Bytes> {
         let mut out = Vec::with_capacity(piece.data.len() + 2 * BLOCK as usize);
         if self.left == 0 {
@@ -55,7 +56,7 @@ impl Packer {
             (self.bytes, self.left) = (bytes, bytes);
         }
         let found = piece.data.len() as u64;
-        ensure!(found <= self.left, "{} is longer than it was", piece.path);
+        ensure!(found <= self.left, "{} is longer than expected", piece.path);
         out.extend_from_slice(&piece.data);
         self.left -= found;
         if self.left == 0 {
@@ -66,7 +67,7 @@ impl Packer {
     }
 
     fn header(&self, path: &str, bytes: u64) -> anyhow::Result<Header> {
-        // Of the forms without further headers the one with room for the longest names.
+        // Ustar allows the longest names among the formats without extension headers.
         let mut header = Header::new_ustar();
         header.set_path(format!("{}/{path}", self.folder))?;
         header.set_entry_type(EntryType::Regular);

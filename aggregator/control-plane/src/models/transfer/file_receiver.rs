@@ -1,6 +1,6 @@
-//! Files that a person asked for, on their way into their places: from this machine's store, or over a line.
+//! Writes downloaded files to their destination, from a local store or a remote connection.
 //!
-//! Nothing is in its place before all of it is there. Knows no aggregator.
+//! No file is moved into place before the download is complete. This module is independent of the sender.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -17,19 +17,19 @@ use tributary_model_files::provenance::SIGNATURE;
 use tributary_model_files::{card, hugging_face};
 use tributary_wire::control::FileChunk;
 
-/// Name of an exported model among the files of an answer.
+/// The model's file name in a download.
 pub const MODEL: &str = "model.safetensors";
 
-/// Where evidence lies in its folder until all of it is there. No file of an answer has such a name.
+/// The staging subfolder for an incomplete download. No downloaded file has this name.
 const INCOMPLETE: &str = ".incomplete";
 
-/// Until it is said again how much is there.
+/// Interval between progress messages.
 const PAUSE: Duration = Duration::from_secs(5);
 
 /// Longest file of a card, bytes.
 const MAX_CARD: usize = 16 << 20;
 
-/// Files that come piece by piece.
+/// The receiving end of a chunked file transfer.
 pub struct FileReceiver {
     pieces: Pin<Box<dyn Stream<Item = anyhow::Result<FileChunk>> + Send>>,
     here: u64,
@@ -38,15 +38,15 @@ pub struct FileReceiver {
 }
 
 impl FileReceiver {
-    /// Of these pieces.
+    /// Creates a receiver for a stream of chunks.
     pub fn new(pieces: impl Stream<Item = anyhow::Result<FileChunk>> + Send + 'static) -> Self {
         Self { pieces: Box::pin(pieces), here: 0, total: None, said: Instant::now() }
     }
 
-    /// The next piece; `None` once everything is there.
+    /// Returns the next chunk, or `None` when the transfer is complete.
     async fn next(&mut self) -> anyhow::Result<Option<FileChunk>> {
         let Some(piece) = self.pieces.next().await.transpose()? else {
-            // A line that a proxy cuts off can look like an end.
+            // A connection that a proxy cuts can look like the end of the stream.
             let (here, total) = (self.here, self.total.unwrap_or(self.here));
             ensure!(here == total, "the connection ended after {here} of {total} bytes: try again");
             return Ok(None);
@@ -60,37 +60,37 @@ impl FileReceiver {
         Ok(Some(piece))
     }
 
-    /// Writes a job's evidence into a folder. One that is there stays as it is until the new one is whole.
+    /// Writes a job's evidence into a folder. Existing evidence there is unchanged until the download is complete.
     ///
     /// # Errors
-    /// From whoever sends, or from the file system.
+    /// From the sender or the file system.
     pub async fn evidence(mut self, out: &Path) -> anyhow::Result<()> {
         let staged = Staged::within(out)?;
         let paths = self.stage(&staged, is_evidence).await?;
         for name in [SOURCES, WITHDRAWALS] {
             if !paths.iter().any(|path| path == name) {
-                // Not every job has them: those of another one would be taken for this one's.
+                // These files are optional, so leftovers from another job could be mistaken for this job's.
                 if_there(fs::remove_file(out.join(name)))
-                    .with_context(|| format!("replacing what is in {}", out.display()))?;
+                    .with_context(|| format!("replacing the contents of {}", out.display()))?;
             }
         }
         staged.put_in_place(paths, out, MANIFEST)?;
         make(&out.join(SUMS))
     }
 
-    /// Writes a signed release into a folder without files: its signature is about every file there.
+    /// Writes a signed release into an empty folder, because its signature must cover every file there.
     ///
     /// # Errors
-    /// As for [`Self::evidence`], and if there are others.
+    /// As for [`Self::evidence`], and if the folder is not empty.
     pub async fn signed_release(mut self, out: &Path) -> anyhow::Result<()> {
         check_free(out)?;
         let staged = Staged::within(out)?;
-        // Whatever the papers are called: nothing is there that they could replace.
+        // Any file name is safe, because the folder has nothing to overwrite.
         let paths = self.stage(&staged, |path| !path.contains('/')).await?;
         staged.put_in_place(paths, out, SIGNATURE)
     }
 
-    /// Writes the files that are wanted beside their places; returns their paths.
+    /// Writes the wanted files into the staging folder, and returns their paths.
     async fn stage(
         &mut self,
         staged: &Staged,
@@ -127,12 +127,12 @@ impl FileReceiver {
                 model.write(&data)?;
                 came = true;
             }
-            // No other names: what an aggregator sends chooses no path here.
+            // Accept only these names, so that the aggregator cannot choose a local path.
             if let Some(name) = [card::JSON, card::MARKDOWN].into_iter().find(|name| *name == path)
             {
                 let text = texts.entry(name).or_default();
                 text.extend(data);
-                ensure!(text.len() <= MAX_CARD, "a {name} of more than {MAX_CARD} bytes came");
+                ensure!(text.len() <= MAX_CARD, "received a {name} of more than {MAX_CARD} bytes");
             }
         }
         if !came {
@@ -147,7 +147,7 @@ impl FileReceiver {
     }
 }
 
-/// Whether a release can have a folder: it is not there, or has nothing in it but what a killed command has left.
+/// Checks that a release folder is absent or empty, apart from the staging folder of a killed command.
 ///
 /// # Errors
 /// If it has files, or cannot be read.
@@ -157,14 +157,13 @@ pub fn check_free(folder: &Path) -> anyhow::Result<()> {
     for entry in entries.into_iter().flatten() {
         ensure!(
             entry?.file_name() == INCOMPLETE,
-            "{shown} has files in it, which the signature would not be about: name a new folder"
+            "{shown} has files in it, which the signature would not cover: name a new folder"
         );
     }
     Ok(())
 }
 
-/// Whether evidence has a file of this path. There may be other files in the folder: what an aggregator sends replaces
-/// none of them.
+/// Whether a path belongs to evidence. This keeps the aggregator from overwriting other files in the folder.
 fn is_evidence(path: &str) -> bool {
     let is_sum = |name: &str| {
         let round = name.strip_suffix(".bin").unwrap_or_default();
@@ -178,13 +177,13 @@ fn is_evidence(path: &str) -> bool {
     }
 }
 
-/// A folder within that of the evidence, gone when dropped.
+/// A staging subfolder, which is removed on drop.
 struct Staged(PathBuf);
 
 impl Staged {
     fn within(out: &Path) -> anyhow::Result<Self> {
         let folder = out.join(INCOMPLETE);
-        // What an export has left that was killed.
+        // Remove the leftovers of a killed export.
         if_there(fs::remove_dir_all(&folder)).with_context(|| folder.display().to_string())?;
         make(&folder)?;
         Ok(Self(folder))
@@ -196,14 +195,13 @@ impl Staged {
         File::create_new(&path).with_context(|| format!("making {}", path.display()))
     }
 
-    /// Moves files of these paths to where they belong. The manifest or signature comes last: a folder without it is no
-    /// evidence and no release, so no mixture of two is ever taken for one. Nothing is synced, because whoever reads
-    /// them checks every byte.
+    /// Moves the staged files to `out`. The manifest or signature goes last: a folder is invalid without it, so a
+    /// mixture of two downloads is never accepted. Nothing is synced, because readers verify every byte.
     fn put_in_place(self, mut paths: Vec<String>, out: &Path, last: &str) -> anyhow::Result<()> {
-        ensure!(paths.iter().any(|path| path == last), "files without {last} came");
+        ensure!(paths.iter().any(|path| path == last), "the download lacks {last}");
         paths.sort_by_key(|path| path == last);
         if_there(fs::remove_file(out.join(last)))
-            .with_context(|| format!("replacing what is in {}", out.display()))?;
+            .with_context(|| format!("replacing the contents of {}", out.display()))?;
         for path in paths {
             let to = out.join(&path);
             to.parent().map(make).transpose()?;
@@ -225,7 +223,7 @@ fn make(folder: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))
 }
 
-/// How much is there, in words.
+/// Formats a progress message.
 fn progress(here: u64, total: Option<u64>) -> String {
     let megabytes = |bytes: u64| bytes / 1_000_000;
     match total {
@@ -269,7 +267,7 @@ mod tests {
                 piece("sums/0000.bin", sum, None),
             ])
         };
-        // Older aggregators do not say how much there is.
+        // Older aggregators do not send the total size.
         whole("b", None).evidence(&out).await.unwrap();
         assert_eq!(
             (names(&out), read("sums/0000.bin")),
@@ -288,7 +286,7 @@ mod tests {
                 (2, "{}".into(), "ab".into())
             );
         }
-        // What a killed export left is no hindrance.
+        // Files left by an interrupted export do not block a new one.
         fs::create_dir_all(out.join(INCOMPLETE).join("sums")).unwrap();
         whole("c", Some(4)).evidence(&out).await.unwrap();
         assert_eq!((names(&out).len(), read("sums/0000.bin")), (2, "ac".into()));

@@ -1,7 +1,7 @@
-//! Files on their way to a person, a piece at a time. What is large is read from the store as the line takes it: a sum
-//! or a state of any size takes some megabytes of memory here.
+//! Streams files to a user in chunks. Large values are read from the store at the connection's pace, so a sum or state
+//! of any size needs only a few megabytes of memory.
 //!
-//! Knows no lines and no folders.
+//! This module is independent of the network and the file system.
 
 use std::collections::VecDeque;
 
@@ -13,10 +13,10 @@ use tributary_store::{LargeValue, Store, StoreError};
 use tributary_wire::control::FileChunk;
 use tributary_wire::limits::MAX_FILE_CHUNK_BYTES;
 
-/// Pieces that are read before anybody takes them.
+/// The number of chunks that are read ahead.
 const AHEAD: usize = 4;
 
-/// Files in the order in which they go.
+/// A queue of files to send.
 pub struct FileSender {
     store: Store,
     files: VecDeque<File>,
@@ -26,9 +26,9 @@ struct File {
     path: String,
     /// Bytes that are still to come.
     left: u64,
-    /// Those of them that are in memory.
+    /// The unsent bytes that are in memory.
     ready: Bytes,
-    /// Where the others are.
+    /// The location of the remaining bytes in the store.
     stored: Option<Stored>,
 }
 
@@ -40,7 +40,7 @@ struct Stored {
 }
 
 impl FileSender {
-    /// Without any file yet.
+    /// Creates an empty sender.
     pub fn new(store: Store) -> Self {
         Self { store, files: VecDeque::new() }
     }
@@ -79,12 +79,12 @@ impl FileSender {
         self.files.retain(|file| file.path != path);
     }
 
-    /// Paths and bytes of the files, in the order in which they go.
+    /// Returns the path and size of each file, in sending order.
     pub fn files(&self) -> impl Iterator<Item = (&str, u64)> {
         self.files.iter().map(|file| (file.path.as_str(), file.left))
     }
 
-    /// The pieces, read by a task that ends with whoever takes them. After an error there are no more.
+    /// Streams the chunks from a task that ends when the receiver is dropped, or after the first error.
     pub fn stream(mut self) -> ReceiverStream<anyhow::Result<FileChunk>> {
         let (to_line, pieces) = mpsc::channel(AHEAD);
         let mut total_bytes = Some(self.files.iter().map(|file| file.left).sum());
@@ -101,7 +101,7 @@ impl FileSender {
         ReceiverStream::new(pieces)
     }
 
-    /// The next piece and its file's path. A file without any bytes is one piece without any.
+    /// Returns the next chunk with its file's path. An empty file yields one empty chunk.
     async fn next(&mut self) -> anyhow::Result<Option<(String, Vec<u8>)>> {
         let Some(mut file) = self.files.pop_front() else { return Ok(None) };
         if let Some(stored) = file.stored.as_mut().filter(|_| file.ready.is_empty()) {
@@ -110,7 +110,7 @@ impl FileSender {
             file.ready = part.unwrap_or_default().into();
             let found = file.ready.len() as u64;
             let fits = found <= file.left && (found > 0 || file.left == 0);
-            ensure!(fits, "{} has changed while it was read", file.path);
+            ensure!(fits, "{} changed while it was being read", file.path);
         }
         let piece = file.ready.split_to(file.ready.len().min(MAX_FILE_CHUNK_BYTES)).to_vec();
         file.left = file.left.saturating_sub(piece.len() as u64);
@@ -179,6 +179,6 @@ mod tests {
         store.commit("j", &Commit { certified, ..Commit::default() }).await.unwrap();
         let pieces: Vec<_> = sender.stream().collect().await;
         let last = pieces.last().unwrap().as_ref().unwrap_err().to_string();
-        assert!(last.contains("has changed"), "{last}");
+        assert!(last.contains("changed while"), "{last}");
     }
 }

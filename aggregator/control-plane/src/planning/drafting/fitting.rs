@@ -42,7 +42,7 @@ pub(super) struct Fitting<'a> {
     allowances: Vec<Allowance>,
     pub(super) epsilon: Option<f64>,
     pub(super) delta: f64,
-    /// What has lowered epsilon last.
+    /// The limit that most recently lowered epsilon.
     epsilon_reason: Option<String>,
     /// Training rounds, if the usual ones are too many.
     rounds: Option<u32>,
@@ -276,12 +276,13 @@ impl<'a> Fitting<'a> {
             return Ok(());
         }
         Err(format!(
-            "study {short} is not for {}, which the job needs: ask for access with these `operations`, too",
+            "study {short} does not allow {}, which the job needs: ask for access with these `operations`, too",
             missing.join(", ")
         ))
     }
 
-    /// Lowers epsilon for the tightest budget, study or project that leaves a useful one; whether it did.
+    /// Lowers epsilon to fit the tightest budget, study or project that still allows a useful value. Returns whether it
+    /// changed.
     fn shrink_epsilon(&mut self, findings: &[Finding]) -> bool {
         let Some(epsilon) = self.epsilon else { return false };
         let smaller = findings.iter().filter_map(|finding| {
@@ -305,7 +306,7 @@ impl<'a> Fitting<'a> {
         is_lowered
     }
 
-    /// Lowers the training rounds to the smallest limit that leaves any; whether it did.
+    /// Lowers the training rounds to the tightest limit that still allows any. Returns whether they changed.
     fn shrink_rounds(&mut self, spec: &JobSpec, plan: &Plan) -> bool {
         let scaled = |limits: &Limits| {
             u64::from(spec.training.rounds) * u64::from(limits.max_rounds) / u64::from(plan.rounds)

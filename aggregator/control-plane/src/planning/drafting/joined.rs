@@ -1,4 +1,4 @@
-//! One column as several agencies' cards describe it, and what a job makes of it.
+//! Merges several agencies' descriptions of a column, and derives a feature or target from the result.
 
 use tributary_job::catalogue::{CategoryCard, ColumnCard, NumberCard};
 use tributary_job::draft::{Ask, Kind, Target, class_pair, event_pair};
@@ -6,7 +6,7 @@ use tributary_job::spec::{FeatureSpec, Transform};
 
 use super::Wish;
 
-/// What a column is at all agencies together.
+/// A column's bounds or values across all agencies.
 #[derive(Debug)]
 pub(super) enum Joined {
     Number { min: f64, max: f64 },
@@ -20,7 +20,7 @@ pub(super) fn joined(own: &[(&str, &ColumnCard)]) -> Result<Joined, String> {
             ColumnCard { hidden: true, .. } => return Err(format!("hidden by {agency}")),
             ColumnCard { date: Some(_), .. } => {
                 return Err(
-                    "holds days: a job reads numbers, which agencies can make of them in a mapping"
+                    "holds dates: jobs read numbers, which agencies can derive from dates in a mapping"
                         .into(),
                 );
             }
@@ -43,7 +43,7 @@ pub(super) fn joined(own: &[(&str, &ColumnCard)]) -> Result<Joined, String> {
                 values.retain(|value| known.insert(value.trim().to_lowercase()));
                 Joined::Category(values)
             }
-            _ => return Err(format!("at {agency} it is of another kind than elsewhere")),
+            _ => return Err(format!("its type at {agency} differs from that at other agencies")),
         });
     }
     all.ok_or_else(|| "no card describes it".to_owned())
@@ -67,7 +67,7 @@ pub(super) fn other_kind(column: &Joined, wish: &Wish) -> Option<&'static str> {
     }
 }
 
-/// What is learned of a column that all cards describe alike, or why that cannot be.
+/// Derives the prediction target from a merged column, or returns the reason why it is unsuitable.
 pub(super) fn learned(
     (name, column): (&str, Joined),
     wish: &Wish,
@@ -95,15 +95,15 @@ pub(super) fn learned(
         (Joined::Number { min, max }, Some(Kind::Count)) if min >= 0.0 => {
             Ok(Target::Count { max: max.ceil().max(1.0), exposure })
         }
-        (Joined::Number { .. }, Some(Kind::Count)) => refuse("can be below 0, and counts cannot"),
+        (Joined::Number { .. }, Some(Kind::Count)) => refuse("can be negative, so it cannot be a count"),
         (Joined::Number { .. }, Some(Kind::Classes)) => {
-            refuse("has bounds on its cards and no values, which classes need")
+            refuse("has bounds on its cards, but classification needs a list of values")
         }
         (Joined::Category(_), Some(Kind::Number | Kind::Count)) => {
-            refuse("has values on its cards and no bounds, which numbers need")
+            refuse("has a list of values on its cards, but regression needs bounds")
         }
         (Joined::Category(values), None | Some(Kind::Classes)) => match values.as_slice() {
-            [one] => refuse(&format!("can only be {one:?}: there is nothing to tell apart")),
+            [one] => refuse(&format!("has only one value, {one:?}: classification needs at least two")),
             [first, second] => pair([first, second]),
             _ => Ok(Target::Classes(values)),
         },

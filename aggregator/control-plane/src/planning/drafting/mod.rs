@@ -24,32 +24,33 @@ use crate::planning::forecast::Spending;
 use crate::projects::ProjectStatus;
 use crate::studies::{StudyStatus, refusal_at};
 
-/// Fewest agencies of a job.
+/// Minimum number of agencies in a job.
 const LEAST: usize = 3;
 
-/// What a researcher wants to predict.
+/// A researcher's options for a drafted job.
 #[derive(Debug, Clone, Default)]
 pub struct Wish {
     /// The dataset, by the name that agencies have for it.
     pub dataset: String,
-    /// What is to be predicted.
+    /// The column to predict.
     pub target: String,
-    /// How long each record was followed, where the target says whether something happened: then it is learned when it
-    /// does.
+    /// The column with each record's follow-up time. The target then indicates an event, and the job learns the time to
+    /// it.
     pub duration: Option<String>,
     /// With `duration`, the value of the target that means that the event happened.
     pub event: Option<String>,
     /// The class whose probability is predicted. The default: the one that means yes, or else the second on the cards.
     pub positive: Option<String>,
-    /// What the target holds, where its bounds or values could mean several things.
+    /// The target's kind, if its bounds or values are ambiguous.
     pub kind: Option<Kind>,
-    /// Of a count, the column that says how long, or how much, was counted.
+    /// For a count target, the column with the exposure, such as the observation time.
     pub exposure: Option<String>,
-    /// Which person a record belongs to, where people have several: then it is persons who are hidden.
+    /// The column that identifies a record's person. Setting it makes the person the privacy unit.
     pub person: Option<String>,
     /// Columns that are left out.
     pub ignore: Vec<String>,
-    /// Epsilon of the differential privacy, or `none` for a model without. The default is the largest that fits, up to 2.
+    /// Privacy parameter epsilon, or `none` for a model without differential privacy. The default is the largest value
+    /// that fits, up to 2.
     pub epsilon: Option<Promise>,
     /// The only columns that may be features; all if it is empty.
     pub columns: Vec<String>,
@@ -74,7 +75,7 @@ pub struct Tuning {
     pub context: Option<u32>,
 }
 
-/// What a draft has to fit.
+/// The constraints on a draft.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Scope<'a> {
     /// The catalogue, or at least the dataset's entries.
@@ -85,7 +86,7 @@ pub struct Scope<'a> {
     pub study: Option<&'a StudyStatus>,
     /// Whether the researcher has not named that study. The job then only keeps within its epsilon, and does not name it.
     pub is_study_implied: bool,
-    /// What the study's earlier jobs have taken.
+    /// The privacy budget that the study's earlier jobs have used.
     pub spending: Option<&'a Spending>,
 }
 
@@ -102,7 +103,7 @@ impl Tuning {
     }
 }
 
-/// A column in all cards that have it: the first name, and who describes it how.
+/// Columns by lowercase name, each with its first spelling and every agency's description.
 type Described<'a> = BTreeMap<String, (&'a str, Vec<(&'a str, &'a ColumnCard)>)>;
 
 /// The entries of a dataset, by the name that agencies have for it.
@@ -151,7 +152,7 @@ impl<'a> Scope<'a> {
 fn check_study(status: &StudyStatus, dataset: &str) -> Result<(), String> {
     let (short, about) = (status.short(), &status.study.dataset);
     if status.is_over {
-        return Err(format!("study {short} is over: {}", status.in_short()));
+        return Err(format!("study {short} has ended: {}", status.in_short()));
     }
     if !about.eq_ignore_ascii_case(dataset) {
         return Err(format!(
@@ -174,7 +175,7 @@ fn attempt(
         let names = entries.iter().map(|entry| entry.report.dataset.as_str());
         let meant = nearest(&wish.dataset, names).map(|name| format!(" Did you mean {name:?}?"));
         return Err(format!(
-            "no agency offers a dataset {:?}.{} `aggregator catalogue search` shows what there is",
+            "no agency offers a dataset {:?}.{} `aggregator catalogue search` lists the available datasets",
             wish.dataset,
             meant.unwrap_or_default()
         ));
@@ -198,8 +199,8 @@ fn attempt(
         let reasons: String = notes.iter().map(|note| format!("\n  {note}")).collect();
         let accept = if refusing.is_empty() { "" } else { " and would accept the job" };
         return Err(format!(
-            "{} agencies describe {:?} of the dataset {:?}{accept}, and a job needs {LEAST}: `aggregator catalogue search` shows what \
-             there is{reasons}",
+            "{} agencies describe {:?} of the dataset {:?}{accept}, and a job needs {LEAST}: `aggregator catalogue \
+             search` lists the available datasets{reasons}",
             cards.len(),
             wish.target,
             wish.dataset
@@ -240,11 +241,11 @@ fn attempt(
         } else if wish.duration.as_ref().is_some_and(|duration| is(key, duration)) {
             duration = Some((*name, joined.map_err(named)?));
         } else if wish.person.as_ref().is_some_and(|person| is(key, person)) {
-            left_out.push(((*name).to_owned(), "says whose a record is".to_owned()));
+            left_out.push(((*name).to_owned(), "identifies the person".to_owned()));
         } else if wish.exposure.as_ref().is_some_and(|exposure| is(key, exposure)) {
             exposure = Some((*name, joined.map_err(named)?));
             left_out
-                .push(((*name).to_owned(), "says how long, or how much, was counted".to_owned()));
+                .push(((*name).to_owned(), "holds the exposure".to_owned()));
         } else if wish.ignore.iter().any(|ignored| is(key, ignored)) {
             left_out.push(((*name).to_owned(), "is ignored on request".to_owned()));
         } else if !wish.columns.is_empty() && !wish.columns.iter().any(|chosen| is(key, chosen)) {
@@ -261,7 +262,7 @@ fn attempt(
         (None, _) => None,
         (Some(_), Some((name, Joined::Number { max, .. }))) if max > 0.0 => Some(name.to_owned()),
         (Some(name), Some(_)) => {
-            return Err(format!("{name:?} has no numbers above 0, as an exposure needs"));
+            return Err(format!("{name:?} has no numbers above 0, which an exposure requires"));
         }
         (Some(name), None) => return Err(format!("no card describes {name:?}, the exposure")),
     };
@@ -270,7 +271,7 @@ fn attempt(
     if let Some(wanted) = &wish.duration {
         let (name, ends) = match duration {
             Some((name, Joined::Number { max, .. })) => (name, up_to(max)),
-            Some((name, _)) => return Err(format!("{name:?} is no number on the cards")),
+            Some((name, _)) => return Err(format!("{name:?} is not numeric on the cards")),
             None => return Err(format!("no card describes {wanted:?}")),
         };
         target = target.at_time(name, ends).map_err(|why| format!("{column:?} {why}"))?;
@@ -308,7 +309,7 @@ fn decisions(draft: &Draft, other_kind: Option<&str>) -> Vec<Decision> {
     draft.target.decisions(&draft.column, other_kind).into_iter().chain(left_out).collect()
 }
 
-/// Why a dataset cannot take part.
+/// Returns the reason, if any, why a dataset cannot take part.
 fn lacks(card: &DatasetCard, wish: &Wish) -> Option<String> {
     let target =
         |(name, _): &(&String, &ColumnCard)| name.to_lowercase() == wish.target.to_lowercase();
@@ -325,12 +326,12 @@ fn lacks(card: &DatasetCard, wish: &Wish) -> Option<String> {
     let protects_persons = card.facts.unit == "person";
     (protects_persons && wish.person.is_none() && wish.epsilon.unwrap_or_default().0.is_some())
         .then(|| {
-            "its budget protects each person: --person names the column that says whose a record is"
+            "its budget protects each person: --person names the column that identifies the person"
                 .to_owned()
         })
 }
 
-/// All columns by their names without capitals.
+/// Groups the cards' columns by lowercase name.
 fn described<'a>(cards: impl Iterator<Item = (&'a str, &'a DatasetCard)>) -> Described<'a> {
     let mut columns = Described::new();
     for (agency, card) in cards {

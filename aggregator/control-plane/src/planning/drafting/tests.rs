@@ -1,4 +1,4 @@
-//! The job that follows from cards, as its own reader reads it.
+//! Tests of jobs drafted from dataset cards, read back with the job file parser.
 
 use tributary_job::JobSpec;
 use tributary_job::catalogue::{Facts, Limits};
@@ -63,7 +63,7 @@ fn a_time_to_an_event_is_told_apart_up_to_the_longest_that_agencies_publish() {
     assert_eq!(job.model.family().intervals().last(), Some(&5000.0));
     assert_eq!(job.data.features.len(), 1);
     for (duration, expected) in
-        [("port", "is no number"), ("day", "holds days"), ("weeks", "no card")]
+        [("port", "is not numeric"), ("day", "holds dates"), ("weeks", "no card")]
     {
         let error = write(&with(duration), &entries).unwrap_err();
         assert!(error.contains(expected), "{error}");
@@ -101,7 +101,7 @@ fn the_job_has_the_bounds_and_values_that_agencies_publish() {
         (PrivacyMode::Record, &expected[..])
     );
     for line in
-        ["#   day: holds days", "#   tail: hidden by ua", "#   own: not on the card of ua, dl"]
+        ["#   day: holds dates", "#   tail: hidden by ua", "#   own: not on the card of ua, dl"]
     {
         assert!(text.contains(line), "{line}: {text}");
     }
@@ -123,8 +123,8 @@ fn too_few_agencies_are_told_why() {
     let error = write(&other, &entries).unwrap_err();
     assert!(error.contains("no agency offers") && error.contains("mean \"flights\"?"), "{error}");
     assert!(write(&wish("tail"), &entries).unwrap_err().contains("it hides"));
-    assert!(write(&wish("port"), &entries).unwrap_err().contains("nothing to tell apart"));
-    assert!(write(&wish("day"), &entries).unwrap_err().contains("holds days"));
+    assert!(write(&wish("port"), &entries).unwrap_err().contains("classification needs at least two"));
+    assert!(write(&wish("day"), &entries).unwrap_err().contains("holds dates"));
 }
 
 #[test]
@@ -141,8 +141,8 @@ fn numbers_may_be_counts_in_an_exposure() {
     let found = label("distance", None, Some("Hours")).unwrap();
     assert_eq!(found.label.values, LabelValues::Count { max: 5000.0 });
     assert_eq!((found.label.exposure.as_deref(), found.features.len()), (Some("hours"), 1));
-    assert!(label("distance", Some(Kind::Classes), None).unwrap_err().contains("no values"));
-    assert!(label("late", Some(Kind::Count), None).unwrap_err().contains("no bounds"));
+    assert!(label("distance", Some(Kind::Classes), None).unwrap_err().contains("needs a list of values"));
+    assert!(label("late", Some(Kind::Count), None).unwrap_err().contains("needs bounds"));
     assert!(label("distance", None, Some("hour")).unwrap_err().contains("no card describes"));
 }
 
@@ -214,7 +214,7 @@ fn publishing(limits: &[Limits]) -> [Entry; 5] {
     entries
 }
 
-/// The drafted job, against which nothing may be foreseen.
+/// Drafts a job and asserts that no refusal is forecast.
 fn accepted(wish: &Wish, scope: &Scope<'_>) -> (JobSpec, String) {
     let (text, notes) = super::write(wish, scope, &mut |_| None).unwrap();
     let spec = JobSpec::from_toml(&text).unwrap();

@@ -1,4 +1,4 @@
-//! What a job costs on the terms of an agency's budget, as a node's budget book prices it.
+//! Computes a job's cost under an agency's budget, as the node's budget ledger does.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! Foresees which agencies would refuse a job, from their cards and published limits and from the epsilon of its study and
-//! project. Training jobs, questions and analyses all go through it.
+//! Predicts which agencies would refuse a training job, query or analysis, from their cards and published limits and
+//! from the epsilon limits of its study and project.
 //!
-//! It is advice only: agencies check for themselves, also what is not published.
+//! The result is advisory: agencies enforce their own policies, including unpublished limits.
 
 mod cost;
 mod spending;
@@ -50,7 +50,8 @@ pub struct Finding {
     pub epsilon_factor: Option<f64>,
 }
 
-/// Everything that speaks against a job at its agencies. `entries` may have other datasets and agencies, too.
+/// Returns all predicted reasons for the job's agencies to refuse it. `entries` may include other datasets and
+/// agencies.
 pub fn findings(
     spec: &JobSpec,
     plan: &Plan,
@@ -112,7 +113,7 @@ impl Finding {
     }
 
     fn too_costly(text: &str, is_certain: bool, factor: f64) -> Self {
-        let text = format!("{text}: lower the job's epsilon, or ask with more noise");
+        let text = format!("{text}: lower the job's epsilon, or use more noise");
         Self { agency: String::new(), text, is_certain, epsilon_factor: Some(factor) }
     }
 }
@@ -152,7 +153,7 @@ fn over_budget(pricer: &mut Pricer<'_>, limits: &Limits) -> Option<Finding> {
         ));
     }
     let (limit, name) = if limits.max_epsilon_per_year < budget.epsilon {
-        (limits.max_epsilon_per_year, "the limit for a year")
+        (limits.max_epsilon_per_year, "the annual limit")
     } else {
         (budget.epsilon, "the whole budget")
     };

@@ -21,7 +21,7 @@ const CERTAIN_SHARE: f64 = 0.8;
 pub struct Spending(pub(super) BTreeMap<String, (f64, f64)>);
 
 impl Spending {
-    /// That of a study, by its whole hash.
+    /// Estimates the spending of the study with this full hash.
     ///
     /// # Errors
     /// From the store.
@@ -30,7 +30,7 @@ impl Spending {
         Ok(Self::of_jobs(&jobs, |spec| spec.study.as_deref() == Some(hash)))
     }
 
-    /// That of a project on one of its datasets.
+    /// Estimates the spending of a project on one of its datasets.
     ///
     /// # Errors
     /// From the store.

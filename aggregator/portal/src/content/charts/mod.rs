@@ -1,5 +1,5 @@
-//! How an answer is drawn: a chart for each of its figures. Groups that lie along an axis (days, bands, hours) make lines,
-//! others bars. Knows no page.
+//! Builds a chart for each aggregate in an answer. Ordered groups, such as days, bands and hours, give line charts, and
+//! others bar charts. This module is independent of the pages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,28 +9,28 @@ use tributary_sql::show;
 use tributary_value::calendar::Moment;
 use tributary_value::terminal::printable;
 
-/// Fewest groups along an axis that make a line.
+/// Minimum number of ordered groups for a line chart.
 const FEWEST: usize = 4;
 
-/// Fewest listed values that count as an axis for being whole numbers at even steps: a few are mostly codes.
+/// Minimum number of evenly spaced integer categories that count as an axis. Shorter lists are usually codes.
 const FEWEST_LISTED: usize = 7;
 
-/// A column of the answer that says what its groups are called.
+/// A column of the answer that holds group labels.
 struct Grouping<'a> {
-    /// Its number among the columns.
+    /// The column's index.
     at: usize,
     name: &'a str,
     key: &'a Key,
 }
 
-/// A chart for each column with figures, with the column's number.
+/// Returns a chart for each aggregate column, with the column's index.
 pub fn of(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
     let groupings = groupings(query);
     let axis = axis(query, answer, &groupings);
     let groups = groups(answer, &groupings, axis.as_ref());
     let by = by(&groupings);
     let figures = |at: usize| answer.rows.iter().filter_map(move |row| figure(row, at));
-    // What has no interval beside figures that have some follows from the names of groups.
+    // In a noisy answer, a column without intervals is derived from the group labels and gets no chart.
     let has_interval = |at: usize| figures(at).any(|figure| figure.within.is_some());
     let is_noisy = (0..answer.columns.len()).any(has_interval);
     let chart = |(at, name): (usize, &String)| {
@@ -43,7 +43,7 @@ pub fn of(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
     charts.filter(|(_, chart)| !chart.is_empty()).collect()
 }
 
-/// What a question asks in a few words, by the names of its columns: `n, AVG(late) by port`.
+/// Returns a short title for a query from its column names, such as `n, AVG(late) by port`.
 pub fn title(query: &QuerySpec) -> String {
     let figures =
         query.answer.columns.iter().filter(|one| !matches!(one.formula, Formula::Group(_)));
@@ -81,7 +81,7 @@ fn words(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
     }
 }
 
-/// The same among those of other groupings, where a number alone says nothing.
+/// Returns a group's label, prefixed with the column name if it would be ambiguous beside other groupings.
 fn named(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
     let words = words(row, grouping);
     let is_bare = words.parse::<f64>().is_ok() || ["true", "false", "(missing)"].contains(&&*words);
@@ -102,10 +102,10 @@ fn groupings(query: &QuerySpec) -> Vec<Grouping<'_>> {
 /// A grouping along an axis, with the place of each of its groups by name.
 type Axis<'a> = (&'a Grouping<'a>, BTreeMap<String, Place>);
 
-/// Of the groupings that lie along an axis the one with most groups in the answer.
+/// Selects the ordered grouping with the most groups as the axis.
 fn axis<'a>(query: &QuerySpec, answer: &Answer, groupings: &'a [Grouping<'a>]) -> Option<Axis<'a>> {
     let first = query.answer.order.first();
-    // Whoever sorts by a figure wants a ranking. Without all keys one place would have several figures.
+    // A query that sorts by an aggregate is a ranking. If a key is not shown, one position would have several values.
     let is_ranking = first.is_some_and(|order| !matches!(order.formula, Formula::Group(_)));
     if is_ranking || groupings.len() < query.groups.len() {
         return None;
@@ -119,7 +119,7 @@ fn axis<'a>(query: &QuerySpec, answer: &Answer, groupings: &'a [Grouping<'a>]) -
     along.max_by_key(|(shown, _)| *shown).map(|(_, axis)| axis)
 }
 
-/// Where each group of a key lies; `None` if they have no order.
+/// Returns the axis position of each group of a key, or `None` if the groups are unordered.
 fn places(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, Place>> {
     let labels = (0..key.cells(&query.columns)).map(|cell| (cell, key.label(cell, &query.columns)));
     let labels = labels.filter(|(_, label)| !matches!(label, Label::Missing | Label::Others));
@@ -149,7 +149,7 @@ fn places(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, Place>> {
     Some(all.into_iter().enumerate().map(|(rank, (at, name))| (name, Place { rank, at })).collect())
 }
 
-/// For each row a mark without a figure.
+/// Returns a mark without a value for each row.
 fn groups(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'_>>) -> Vec<Mark> {
     let Some(first) = axis.map(|(grouping, _)| *grouping).or(groupings.first()) else {
         let name = |row| if answer.rows.len() == 1 { "all".into() } else { format!("row {row}") };
@@ -166,7 +166,7 @@ fn groups(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'_>>) 
         Mark { group, series, place, ..Mark::default() }
     };
     let mut marks: Vec<Mark> = answer.rows.iter().map(mark).collect();
-    // Bars stand below a heading only where its rows follow each other, and are several.
+    // Use headings only if each heading's rows are consecutive and some heading has several.
     let headings = marks.chunk_by(|a, b| a.group == b.group).count();
     let different = marks.iter().map(|mark| &mark.group).collect::<BTreeSet<_>>().len();
     if axis.is_none() && (headings > different || headings == marks.len()) {

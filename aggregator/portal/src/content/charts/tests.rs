@@ -1,4 +1,4 @@
-//! Which questions make lines and which bars.
+//! Tests of the choice between line and bar charts.
 
 use tributary_job::query::{Column, Order, Output, Selection, TimePart, TimeUnit};
 

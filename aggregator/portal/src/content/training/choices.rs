@@ -103,7 +103,7 @@ impl Choices {
         let epsilon = text("epsilon").map(|epsilon| epsilon.parse()).transpose().map_err(|_| {
             Wrong::new(
                 "epsilon",
-                "write a positive number with a decimal point, such as 0.5, or none",
+                "enter a positive number with a decimal point, such as 0.5, or none",
             )
         })?;
         let kind = text("kind").map(|kind| kind.parse()).transpose();
@@ -136,7 +136,7 @@ impl Choices {
         let Some(purpose) = given(self.value("purpose")) else { return Ok(draft) };
         if purpose.chars().count() > MAX_DESCRIPTION_CHARS || !purpose.chars().all(is_printable) {
             let problem =
-                format!("write one line of at most {MAX_DESCRIPTION_CHARS} printable characters");
+                format!("enter one line of at most {MAX_DESCRIPTION_CHARS} printable characters");
             return Err(Wrong::new("purpose", problem));
         }
         let description = format!("description = {}\n", toml::Value::from(purpose));

@@ -31,7 +31,7 @@ pub struct JobText {
     pub study: String,
 }
 
-/// What would happen if a job were submitted now.
+/// The predicted outcome of submitting a job now.
 pub struct Review {
     /// The job before its defaults are chosen, with its project and study.
     spec: JobSpec,

@@ -1,4 +1,4 @@
-//! A command's code, up to its token.
+//! Tests of the device flow, from code to token.
 
 use serde_json::json;
 use tributary_control_plane::identity::sign_in::Secret;
@@ -10,7 +10,7 @@ use tributary_transport::EnrolmentToken;
 
 use super::scene::{Page, Scene, WITH_SECRET};
 
-/// Code and secret of a command that begins.
+/// Starts a device flow and returns its code and secret.
 async fn begin(scene: &Scene) -> (String, String) {
     let begun = scene.post("/connect/begin", "", "machine=%3Cb%3Edesk%1B").await;
     (begun.after("\"code\":\"", '"').to_owned(), begun.after("\"secret\":\"", '"').to_owned())
@@ -48,10 +48,10 @@ async fn a_command_gets_one_token_after_somebody_has_seen_what_it_asks_for() {
     assert_eq!(token.member().to_string(), ada.member());
     assert!(allowed_until(&scene.store, &token).await.unwrap().is_some());
     answer(&scene, &secret).await.says("\"over\"");
-    typed(&scene, &session, &code, "allow").await.says("No command waits");
+    typed(&scene, &session, &code, "allow").await.says("No command is waiting");
 
     let (code, secret) = begin(&scene).await;
-    typed(&scene, &session, &code, "deny").await.says("turned away");
+    typed(&scene, &session, &code, "deny").await.says("is denied");
     answer(&scene, &secret).await.says("\"denied\"");
     let record = scene.record().await;
     assert!(record.contains("command-allowed") && record.contains("command-denied"), "{record}");

@@ -1,4 +1,4 @@
-//! What comes again and again grows neither the log, nor the record, nor the provider's work.
+//! Tests that repeated requests do not flood the service log, the audit log or the provider.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ async fn a_sign_in_that_is_played_again_reaches_the_provider_once_and_the_log_se
     let scene = Scene::start(WITH_SECRET).await;
     let path = scene.folder.path().join("log");
     let file = Arc::new(std::fs::File::create(&path).unwrap());
-    // With a single one, what another test's thread reaches first would be off for all.
+    // With a single dispatcher, a callsite that another test's thread reaches first would be disabled for all.
     let _second = Dispatch::new(tracing_subscriber::registry());
     let _log =
         tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(file).finish());
@@ -22,7 +22,7 @@ async fn a_sign_in_that_is_played_again_reaches_the_provider_once_and_the_log_se
     let state = query.split_once('&').unwrap().1;
     for number in 0..3 * LINES {
         scene.back(&format!("error=noise&{state}"), &cookie).await.refuses("noise");
-        scene.back(&format!("code={number}&{state}"), &cookie).await.refuses("Begin it again");
+        scene.back(&format!("code={number}&{state}"), &cookie).await.refuses("Sign in again with cookies");
     }
     assert_eq!(scene.provider.says().redeemed, 1);
     scene
@@ -43,7 +43,7 @@ async fn the_record_has_each_refusal_of_a_known_person_once_a_day() {
     for _ in 0..3 {
         for (subject, wishes) in [("1", ""), ("1", "role=auditor"), ("2", "")] {
             let page = scene.sign_in(wishes, json!({"sub": subject, "groups": ["staff"]})).await;
-            page.refuses("of your groups gives");
+            page.refuses("of your groups grants");
         }
     }
     assert_eq!(scene.record().await.matches("sign-in-refused").count(), 2);

@@ -21,7 +21,7 @@ struct Work {
     study: [u8; 32],
 }
 
-/// With the project `cardio`, whose member is the group `hearts`.
+/// Starts a test setup with the project `cardio`, whose member is the group `hearts`.
 async fn start(settings: &str) -> Scene {
     let scene = Scene::start(&format!("{WITH_SECRET}\n{settings}")).await;
     let offer = Offer { dataset: "toy".to_owned(), records: 300, card: None };
@@ -56,7 +56,7 @@ async fn is_open(scene: &Scene, work: &Work) -> bool {
     is_open
 }
 
-/// What the service does when it starts with changed settings.
+/// Simulates a restart of the service with changed settings.
 async fn restart(scene: &Scene, change: impl FnOnce(&mut SignInConfig)) {
     let mut settings = scene.config.sign_in.clone().unwrap();
     change(&mut settings);

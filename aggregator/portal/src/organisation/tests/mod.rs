@@ -1,4 +1,4 @@
-//! The organisation's sign-in over connections, against a provider that says whatever a test wants.
+//! HTTP tests of the organisation's sign-in against a mock provider.
 
 mod commands;
 mod floods;

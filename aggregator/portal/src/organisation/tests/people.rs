@@ -1,4 +1,4 @@
-//! Who somebody is, in which role, and for how long.
+//! Tests of user identity, roles and session lifetime.
 
 use serde_json::json;
 use tributary_control_plane::identity::{admission, links};
@@ -57,7 +57,7 @@ async fn a_person_is_issuer_and_subject_and_never_a_name() {
     let member: Member = format!("auditor/{whole}").parse().unwrap();
     let token =
         admission::issue_token(&scene.store, Fingerprint([1; 32]), &member, 1, &scene.actor);
-    assert!(token.await.unwrap_err().to_string().contains("gets no token"));
+    assert!(token.await.unwrap_err().to_string().contains("cannot get a token"));
 }
 
 #[tokio::test]
@@ -65,7 +65,7 @@ async fn roles_follow_the_groups_and_a_revocation_holds_in_all() {
     let scene = Scene::start(WITH_SECRET).await;
     let all = |method: &str| json!({"groups": ["audit", "ops", "research"], "amr": [method]});
     let researcher = scene.sign_in("", all("pwd")).await;
-    researcher.says("You are no operator now");
+    researcher.says("You do not have the operator role");
     assert!(researcher.member().starts_with("researcher/") && !researcher.0.contains("refresh:"));
     let operator = scene.sign_in("", all("mfa")).await;
     assert!(operator.member().starts_with("operator/"));
@@ -82,7 +82,7 @@ async fn roles_follow_the_groups_and_a_revocation_holds_in_all() {
     let what = Revoke::Member { member: researcher.member().parse().unwrap(), keep_jobs: false };
     admission::revoke(&scene.store, &what, &scene.actor).await.unwrap();
     assert_eq!(scene.store.refused(unix_now()).await.unwrap().members.len(), 3);
-    scene.sign_in("", all("mfa")).await.refuses("was taken away");
+    scene.sign_in("", all("mfa")).await.refuses("was revoked");
 }
 
 #[tokio::test]
@@ -103,12 +103,12 @@ async fn a_link_from_a_certificate_lasts_no_longer_and_makes_no_other() {
     let entered = scene.post(&link.unwrap().link, "", "").await;
     assert!(entered.after("Max-Age=", ';').parse::<u32>().unwrap() <= 600, "{entered:?}");
     let page = scene.get("/connect", &entered.session()).await;
-    page.says("somebody who has just signed in");
+    page.says("you must have just signed in");
     let form = format!(
         "token={}&code=BCDF-GHJK&decision=allow",
         page.after("name=\"token\" value=\"", '"')
     );
-    scene.post("/connect", &entered.session(), &form).await.says("somebody who has just signed in");
+    scene.post("/connect", &entered.session(), &form).await.says("you must have just signed in");
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
-//! What providers do differently: groups at UserInfo, assurance levels, roles per person, client credentials, sign-out.
+//! Tests of differences between providers: groups at UserInfo, assurance levels, roles per person, client credentials,
+//! sign-out.
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
@@ -14,7 +15,7 @@ async fn start_with(settings: &str, endpoint: &str, path: &str) -> Scene {
     scene
 }
 
-/// Presses the button; returns the answer.
+/// Posts the sign-out form and returns the response.
 async fn sign_out(scene: &Scene, session: &str) -> Page {
     let page = scene.get("/jobs", session).await;
     let token = format!("token={}", page.after("name=\"token\" value=\"", '"'));

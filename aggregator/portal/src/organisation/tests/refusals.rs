@@ -1,4 +1,4 @@
-//! All that lets nobody in.
+//! Tests of sign-ins that must be refused.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -31,14 +31,14 @@ async fn a_token_that_is_not_for_here_and_now_lets_nobody_in() {
         (json!({"iat": now - 400, "exp": now - 200}), "clocks"),
         (json!({"nbf": now + 3600}), "clocks"),
         (json!({"iat": -1e300}), "clocks"),
-        (json!({"exp": null}), "does not say when"),
-        (json!({"sub": ""}), "names nobody"),
+        (json!({"exp": null}), "lacks an issue time"),
+        (json!({"sub": ""}), "has no valid subject"),
     ] {
         scene.sign_in("", changes).await.refuses(says);
     }
     assert_eq!(scene.record().await, "", "none of them is known to be anybody");
     for (changes, says) in [
-        (json!({"groups": ["staff", "Research"]}), "none of your groups gives a role"),
+        (json!({"groups": ["staff", "Research"]}), "none of your groups grants a role"),
         (json!({"groups": null}), "names no groups"),
         (json!({"groups": null, "_claim_names": {"groups": "a"}}), "more groups than"),
         (json!({"groups": ["ops"], "amr": ["pwd"]}), "Operators have to sign in with"),
@@ -81,7 +81,7 @@ async fn an_answer_of_the_provider_counts_once_and_in_the_browser_that_asked() {
     let away = async || scene.away("", &json!({}), |all| scene.provider.key.sign(all)).await;
     let ((query, cookie), (other_query, other)) = (away().await, away().await);
     for wrong in ["", other.as_str(), cookie.replace("::", ":operator:").as_str()] {
-        scene.back(&query, wrong).await.refuses("not begun in this browser");
+        scene.back(&query, wrong).await.refuses("not started in this browser");
     }
     let stranger = scene.back("error=call+555&state=00", &cookie).await;
     assert!(stranger.status() == 400 && !stranger.0.contains("call 555"), "{stranger:?}");
@@ -93,13 +93,13 @@ async fn an_answer_of_the_provider_counts_once_and_in_the_browser_that_asked() {
         .back(&format!("{query}&iss=https://other.example"), &cookie)
         .await
         .refuses("another issuer");
-    // A code that was read on its way, with the thief's own cookie and state.
+    // An intercepted code, used with the attacker's own cookie and state.
     let stolen = format!("{}&{state}", other_query.split_once('&').unwrap().0);
-    scene.back(&stolen, &cookie).await.refuses("not begun in this browser");
-    scene.back(&query, &cookie).await.refuses("is over already");
+    scene.back(&stolen, &cookie).await.refuses("not started in this browser");
+    scene.back(&query, &cookie).await.refuses("has already ended");
     let (query, cookie) = away().await;
     scene.back(&query, &cookie).await.session();
-    scene.back(&query, &cookie).await.refuses("is over already");
+    scene.back(&query, &cookie).await.refuses("has already ended");
 }
 
 #[tokio::test]
@@ -108,8 +108,8 @@ async fn a_provider_that_is_away_or_another_one_is_named() {
     let good = scene.provider.says().description.clone();
     for (key, value, says) in [
         ("issuer", "https://other.example", "it calls itself"),
-        ("token_endpoint", "ftp://127.0.0.1/token", "token_endpoint is no https"),
-        ("authorization_endpoint", "javascript:1", "authorization_endpoint is no https"),
+        ("token_endpoint", "ftp://127.0.0.1/token", "token_endpoint is not an https"),
+        ("authorization_endpoint", "javascript:1", "authorization_endpoint is not an https"),
     ] {
         scene.provider.says().description[key] = value.into();
         scene.get("/sign-in", "").await.refuses(says);
@@ -128,7 +128,7 @@ async fn a_provider_that_is_away_or_another_one_is_named() {
     scene.sign_in("", json!({})).await.refuses("invalid_client");
     std::fs::remove_file(&secret).unwrap();
     let page = scene.sign_in("", json!({})).await;
-    page.refuses("Its log says why");
+    page.refuses("log has the reason");
     assert!(!page.0.contains(secret.to_str().unwrap()));
 }
 

@@ -1,4 +1,4 @@
-//! For tests: two portals on one store, as two processes are, with a provider; and a browser's steps.
+//! A test setup with two portals on one store, as in a cluster, a mock provider, and helpers that act as a browser.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,12 +27,12 @@ pub struct Scene {
     portals: Vec<SocketAddr>,
 }
 
-/// An answer with its headers.
+/// An HTTP response with its headers.
 #[derive(Debug)]
 pub struct Page(pub String);
 
 impl Scene {
-    /// With more lines of `[sign_in]`.
+    /// Starts the setup with additional `[sign_in]` settings.
     pub async fn start(settings: &str) -> Self {
         let (provider, key) = (Mock::start().await, Arc::new(Identity::generate().unwrap()));
         let (folder, store) = crate::fixtures::catalogue::enrolled(&key).await;
@@ -71,22 +71,22 @@ impl Scene {
         Page(answer)
     }
 
-    /// At the first portal.
+    /// Sends a GET request to the first portal.
     pub async fn get(&self, path: &str, cookie: &str) -> Page {
         self.send(0, &format!("GET {path}"), cookie, "").await
     }
 
-    /// At the second portal.
+    /// Sends a POST request to the second portal.
     pub async fn post(&self, path: &str, cookie: &str, form: &str) -> Page {
         self.send(1, &format!("POST {path}"), cookie, form).await
     }
 
-    /// Comes back from the provider, to the second portal.
+    /// Sends the provider's callback to the second portal.
     pub async fn back(&self, query: &str, cookie: &str) -> Page {
         self.send(1, &format!("GET /sign-in/back?{query}"), cookie, "").await
     }
 
-    /// Goes to the provider; returns the query and the cookie for the way back.
+    /// Logs in at the provider, and returns the query string and cookie for the callback.
     pub async fn away(
         &self,
         wishes: &str,
@@ -98,13 +98,13 @@ impl Scene {
         (query, begun.cookie("tributary-sign-in").unwrap())
     }
 
-    /// The whole way, with a token that the provider's key has signed.
+    /// Completes a sign-in with a token signed by the provider's key.
     pub async fn sign_in(&self, wishes: &str, changes: Value) -> Page {
         let (query, cookie) = self.away(wishes, &changes, |all| self.provider.key.sign(all)).await;
         self.back(&query, &cookie).await
     }
 
-    /// The aggregator's own record.
+    /// Returns the audit log.
     pub async fn record(&self) -> String {
         self.store.own_record().await.unwrap().join("\n")
     }
@@ -115,7 +115,7 @@ impl Page {
         self.after(" ", ' ').parse().unwrap()
     }
 
-    /// What stands between a text and the next such character.
+    /// Returns the text between `text` and the next `end`.
     pub fn after(&self, text: &str, end: char) -> &str {
         let rest = self.0.split_once(text).unwrap_or_else(|| panic!("no {text}: {}", self.0)).1;
         rest.split(end).next().unwrap()
@@ -130,7 +130,7 @@ impl Page {
         self.cookie("tributary-portal").unwrap_or_else(|| panic!("nobody is in: {}", self.0))
     }
 
-    /// Who has just been signed in.
+    /// Returns the member who has just signed in.
     pub fn member(&self) -> &str {
         self.after("You are signed in as ", '.')
     }
@@ -140,7 +140,7 @@ impl Page {
         assert!(self.0.contains(words), "{words}: {}", self.0);
     }
 
-    /// It says what happened and whom to ask, and nobody is in.
+    /// Asserts that the page shows this refusal and the contact, and that no session was created.
     #[track_caller]
     pub fn refuses(&self, words: &str) {
         self.says(words);

@@ -1,4 +1,4 @@
-//! `/jobs/JOB/cancel`: ends a job, after asking.
+//! The `/jobs/JOB/cancel` page, which cancels a job after confirmation.
 
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -12,7 +12,7 @@ use tributary_store::{Job, JobState};
 use crate::request::page_content::{PageContent, Problem};
 use crate::request::visitor::Visitor;
 
-/// Whether somebody may end a job, and can.
+/// Whether the job is open and the visitor may cancel it.
 pub fn may_cancel(visitor: &Visitor, job: &Job) -> bool {
     let is_for = visitor
         .member()
@@ -22,30 +22,30 @@ pub fn may_cancel(visitor: &Visitor, job: &Job) -> bool {
         && matches!(job.state, JobState::Waiting | JobState::Training)
 }
 
-/// Asks whether to end it.
+/// Renders the confirmation page.
 ///
 /// # Errors
-/// For a job that there is not, that is over, or that is somebody else's.
+/// If the job is unknown, has ended or belongs to another user.
 pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, Problem> {
     let (_, token) = visitor.person()?;
     let job = job_names::job(&visitor.view(), &id).await?;
     if !may_cancel(&visitor, &job) {
         let text = format!(
-            "Job {id} was submitted by {} and is {}. As long as a job waits or runs its submitter can end it, and any \
-             operator.",
+            "Job {id} was submitted by {} and is {}. Only a waiting or running job can be cancelled, by its \
+             submitter or an operator.",
             job.submitter, job.state
         );
         return Err(Problem::new(StatusCode::CONFLICT, "This job cannot be cancelled", &text));
     }
     let main = html! {
-        p { "It ends at once and does not go on. What its rounds have cost agencies stays charged." }
+        p { "The job ends at once and cannot be resumed. The privacy cost of its rounds stays charged." }
         (forms::post(&format!("/jobs/{id}/cancel"), token, &Markup::default(), "Cancel the job"))
-        p { a href={ "/jobs/" (id) } { "Let it go on" } }
+        p { a href={ "/jobs/" (id) } { "Keep the job" } }
     };
     Ok(PageContent::new(format!("Cancel {id}?"), main))
 }
 
-/// Ends it.
+/// Cancels the job.
 ///
 /// # Errors
 /// As [`page`].

@@ -1,4 +1,4 @@
-//! `/jobs/JOB`: where a job stands, who takes part, what it costs, and how good its model is so far.
+//! The `/jobs/JOB` page: a job's status, participants, privacy cost and model quality.
 
 use axum::extract::{Path, Query};
 use maud::{Markup, PreEscaped, html};
@@ -22,28 +22,28 @@ use crate::request::page_content::{PageContent, Problem};
 use crate::request::turns::in_turn;
 use crate::request::visitor::Visitor;
 
-/// Seconds between two looks at a job that trains, and at one that waits.
+/// The refresh intervals in seconds for a running and for a waiting job.
 const LOOKS: (u32, u32) = (10, 30);
 
-/// How the page is wanted.
+/// The query parameters of a page that refreshes itself.
 #[derive(Debug, Default, Deserialize)]
 pub struct Choice {
-    /// `no` for a page that stays as it is.
+    /// `no` disables the automatic refresh.
     #[serde(default)]
     reload: String,
 }
 
 impl Choice {
-    /// Whether the page is not read again by itself.
+    /// Whether the automatic refresh is disabled.
     pub fn stays(&self) -> bool {
         self.reload == "no"
     }
 }
 
-/// The page; it is read again by itself until the job is over.
+/// Renders the page, which refreshes itself until the job ends.
 ///
 /// # Errors
-/// For a job that there is not, or from the store.
+/// If the job is unknown, or from the store.
 pub async fn page(
     visitor: Visitor,
     Path(id): Path<String>,
@@ -73,7 +73,7 @@ pub async fn page(
             p.lead { "Training is finished: " a href={ "/models/" (status.id) } { "see the model and download it" } "." }
         }
         (progress::section(&status, figures.as_ref().ok(), is_question))
-        // The page has its name already.
+        // The page's title already names the job.
         (status.section().about(&status.stands()))
         @if let Err(damage) = &spec { p.problem.text { (damage.to_string()) } }
         @if let Ok(spec) = spec {
@@ -107,13 +107,13 @@ fn costs(spec: &JobSpec, figures: &anyhow::Result<Figures>) -> Section {
     let (section, promise) = (Section::new("What it costs"), spec.privacy.mode.promise());
     let figures = match figures {
         Ok(figures) => figures,
-        Err(error) => return section.warn([format!("This cannot be said: {error:#}")]),
+        Err(error) => return section.warn([format!("The cost is not available: {error:#}")]),
     };
     let Some(reserved) = figures.reserved else {
         return section.say(format!("No budget, since no noise is added: it {promise}."));
     };
     let (most, delta) = (reserved.epsilon, reserved.delta);
-    let spent = figures.spent.last().map(|spent| format!("{spent:.3} of it, by the record"));
+    let spent = figures.spent.last().map(|spent| format!("{spent:.3} of it, by the job log"));
     let drawing =
         (figures.spent.len() > 1).then(|| rounds::spent(&figures.spent, most).html("spent"));
     section
@@ -125,9 +125,8 @@ fn costs(spec: &JobSpec, figures: &anyhow::Result<Figures>) -> Section {
         .drawings(drawing.map(|svg| ("Privacy spent by round".to_owned(), svg)))
 }
 
-/// What evaluations have said: the AUC of a binary model, what is explained where the label is a number or a count, the
-/// squared error where other numbers are learned, otherwise the accuracy. Above them is said what the model may see less of and which figures may be wrong, also where nothing is
-/// evaluated.
+/// Renders the learning curve with the first available metric of AUC, accuracy, share explained, mean absolute error
+/// and squared error. Warnings about features and unreliable figures appear above it, even without evaluations.
 fn quality(figures: &Figures, awaits_curve: bool) -> Markup {
     let measured = || figures.evaluations.iter().filter_map(|point| point.measured.as_ref());
     let has = |figure: fn(&Measured) -> Option<Interval>| measured().any(|m| figure(m).is_some());
@@ -156,16 +155,16 @@ fn quality(figures: &Figures, awaits_curve: bool) -> Markup {
     html! {
         @if !readings.is_empty() || !figures.remarks.is_empty() || awaits_curve {
             section {
-                h2 { "How good its model is" }
+                h2 { "Model quality" }
                 @for line in &figures.remarks { p.problem { (line) } }
                 @if !readings.is_empty() {
-                    p.note { "On records that the agencies hold out, with 95 % intervals: records and noise." }
+                    p.note { "Measured on the agencies' held-out records. The 95 % intervals cover sampling error and noise." }
                 }
                 @if readings.len() > 1 {
                     @let chart = rounds::held_out(&readings, measure);
                     h3 { (chart.title) }
                     (PreEscaped(chart.html("quality")))
-                    details { summary { "The same as a table" } (table) }
+                    details { summary { "Show as a table" } (table) }
                 } @else if !readings.is_empty() {
                     (table)
                 } @else if awaits_curve {

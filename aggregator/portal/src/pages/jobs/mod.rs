@@ -1,4 +1,4 @@
-//! `/jobs`: what runs, what waits and what is over, the newest first, and a form that finds one among thousands.
+//! The `/jobs` page: all jobs, newest first, with a search form.
 
 pub mod cancel;
 pub mod job;
@@ -26,7 +26,7 @@ use crate::request::visitor::Visitor;
 /// Jobs on one page.
 const SHOWN: usize = 100;
 
-/// Which jobs are wanted.
+/// The filter and pagination parameters.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Choice {
@@ -34,13 +34,13 @@ pub struct Choice {
     dataset: String,
     state: String,
     by: String,
-    /// `yes` for those, too, that were put away.
+    /// `yes` to include retired jobs.
     all: String,
-    /// So many newer ones are on the pages before.
+    /// The number of newer jobs to skip.
     after: String,
 }
 
-/// The page.
+/// Renders the job list.
 ///
 /// # Errors
 /// From the store.
@@ -83,14 +83,14 @@ pub async fn page(visitor: Visitor, Query(choice): Query<Choice>) -> Result<Page
             (table("Jobs, the newest first", &columns, &rows))
             (others(&filter, &found, after))
         }
-        @if away { p { a href="/jobs?all=yes" { "Show those, too, that were put away" } } }
+        @if away { p { a href="/jobs?all=yes" { "Include retired jobs" } } }
     };
     Ok(PageContent::new("Jobs", main))
 }
 
 fn row(job: &JobStatus) -> Vec<Markup> {
     let name = if job.purpose.is_empty() { &job.name } else { &job.purpose };
-    // Why one is done, everybody knows.
+    // A completed job needs no reason.
     let why = if job.state == JobState::Done { "" } else { job.reason.as_str() };
     let minute = job.submitted_at.get(..16).unwrap_or_default().replace('T', " ");
     vec![
@@ -102,22 +102,22 @@ fn row(job: &JobStatus) -> Vec<Markup> {
     ]
 }
 
-/// What finds one among many.
+/// Renders the search form.
 fn form(filter: &JobFilter, datasets: &BTreeSet<String>) -> Markup {
     let words = Field {
         name: "words",
-        label: "Look for",
-        hint: "All of the words, in names, datasets and what was asked.",
+        label: "Search for",
+        hint: "Matches all words in names, datasets and queries.",
         value: &filter.words,
     };
     let dataset = Field { name: "dataset", label: "Dataset", value: &filter.dataset, ..words };
     let state = Field { name: "state", label: "State", value: &filter.state, ..words };
     let by =
         Field { name: "by", label: "Submitted by", hint: "A name, as in ada.", value: &filter.by };
-    let mut named = vec![("", "every one")];
+    let mut named = vec![("", "all")];
     named.extend(datasets.iter().filter(|name| !name.is_empty()).map(|name| (&**name, &**name)));
     let states = [
-        ("", "every one"),
+        ("", "all"),
         ("open", "waiting or running"),
         ("waiting", "waiting"),
         ("running", "running"),
@@ -139,18 +139,18 @@ fn form(filter: &JobFilter, datasets: &BTreeSet<String>) -> Markup {
 fn nothing(found: &Found, asks: bool) -> Markup {
     html! {
         @if found.there > 0 {
-            p { "None of " (thousands(found.there as u64)) " jobs fits. Fewer words find more, and " a href="/jobs" { "here are all" } "." }
+            p { "None of " (thousands(found.there as u64)) " jobs matches. Try fewer words, or " a href="/jobs" { "show all jobs" } "." }
         } @else {
             p {
                 "There is no job yet. "
-                @if asks { a href="/ask" { "Ask a question" } " or " a href="/train" { "train a model" } "." }
-                @else { "Researchers ask questions and train models here." }
+                @if asks { a href="/ask" { "Run a query" } " or " a href="/train" { "train a model" } "." }
+                @else { "Researchers run queries and train models here." }
             }
         }
     }
 }
 
-/// The way to those that are not on this page.
+/// Renders the pagination controls.
 fn others(filter: &JobFilter, found: &Found, after: usize) -> Markup {
     let last = after + found.jobs.len();
     let to = |words: &str, after: usize| {
@@ -190,8 +190,8 @@ mod tests {
         let none = |there| Found { jobs: Vec::new(), fit: 0, there };
         for (page, part) in [
             (nothing(&none(0), true), "href=\"/ask\""),
-            (nothing(&none(0), false), "Researchers ask questions"),
-            (nothing(&none(4000), true), "None of 4,000 jobs fits"),
+            (nothing(&none(0), false), "Researchers run queries"),
+            (nothing(&none(4000), true), "None of 4,000 jobs matches"),
         ] {
             let page = page.into_string();
             assert!(page.contains(part), "{part}: {page}");

@@ -1,4 +1,4 @@
-//! `/models/JOB`: the card of a job's model, where it comes from, and links to its files; or why it may not leave.
+//! The `/models/JOB` page: a model's card, lineage and downloads, or the reason why it cannot be exported.
 
 use axum::body::Body;
 use axum::extract::Path;
@@ -24,10 +24,10 @@ use crate::request::page_content::{self, PageContent, Problem};
 use crate::request::turns::in_turn;
 use crate::request::visitor::{Visitor, sign_in};
 
-/// The page.
+/// Renders the model's page.
 ///
 /// # Errors
-/// For a job that there is not, or from the store.
+/// If the job is unknown, or from the store.
 pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, Problem> {
     let (job, who) = (job_for(&visitor, &id).await?, visitor.member().cloned());
     let store = visitor.portal.store.clone();
@@ -36,7 +36,7 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
         let origin = match tributary_control_plane::models::lineage::shown(&store, &job).await {
             Ok(lineage) => Some(lineage),
             Err(OperationError::Store(error)) => return Err(error.into()),
-            // There is nothing yet that could come from anywhere.
+            // The job has no result yet, and so no lineage.
             Err(_) => None,
         };
         let groups = fairness::known_to(&store, &job, who.as_ref()).await?;
@@ -56,7 +56,7 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
     Ok(PageContent::new(format!("The model of {id}"), main))
 }
 
-/// The card; what it says of groups stands below, with what cards leave out.
+/// Renders the model card without its fairness part, which the page shows in more detail below.
 fn card(card: ModelCard) -> Markup {
     let card = ModelCard { fairness: None, ..card };
     html! {
@@ -66,10 +66,10 @@ fn card(card: ModelCard) -> Markup {
     }
 }
 
-/// One of its files.
+/// Downloads one of the model's files.
 ///
 /// # Errors
-/// For a model that may not leave, a file that there is not, or from the store.
+/// If the model cannot be exported or the file is unknown, or from the store.
 pub async fn file(
     visitor: Visitor,
     Path((id, name)): Path<(String, String)>,
@@ -91,12 +91,12 @@ pub async fn file(
 /// The signed release as one file. Unpacked it is the folder that `aggregator model release` writes.
 ///
 /// # Errors
-/// For a model that may not leave, or from the store.
+/// If the model cannot be exported, or from the store.
 pub async fn release(visitor: Visitor, Path(id): Path<String>) -> Result<Response, Problem> {
     let (portal, who) = (visitor.portal.clone(), visitor.person()?.0.to_string());
     let Ok(place) = portal.releases.clone().try_acquire_owned() else {
-        let text = "Others download signed releases just now, and there is room for a few: try again in a minute.";
-        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Not now", text));
+        let text = "Too many signed releases are being downloaded: try again in a minute.";
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Temporarily unavailable", text));
     };
     let job = job_for(&visitor, &id).await?;
     let files = in_turn(async move {
@@ -120,14 +120,14 @@ pub async fn release(visitor: Visitor, Path(id): Path<String>) -> Result<Respons
     hand_out(&visitor, id.clone(), &format!("{id}.tar"), bytes, pieces).await
 }
 
-/// A job whose results are for the visitor.
+/// Returns a job after checking that the visitor may access its results.
 async fn job_for(visitor: &Visitor, id: &str) -> Result<StoredJob, Problem> {
     let job = job_names::job(&visitor.view(), id).await?;
     studies::check_results(&visitor.portal.store, &job, visitor.person()?.0).await?;
     Ok(job)
 }
 
-/// Notes that the visitor takes a job's model, and sends it as a file of this name and length.
+/// Logs the export, and sends the model as a download with this name and length.
 async fn hand_out(
     visitor: &Visitor,
     job: String,
@@ -141,7 +141,7 @@ async fn hand_out(
     Ok(page_content::download_pieces(name, bytes, pieces))
 }
 
-/// Something of a model that may leave, or why it may not.
+/// Separates store failures (the outer error) from the reasons why a model cannot be exported (the inner one).
 fn leaves<T>(found: anyhow::Result<T>) -> Result<Result<T, String>, Problem> {
     match found {
         Ok(found) => Ok(Ok(found)),
@@ -153,10 +153,10 @@ fn leaves<T>(found: anyhow::Result<T>) -> Result<Result<T, String>, Problem> {
 }
 
 fn stays(why: String) -> Problem {
-    Problem::new(StatusCode::CONFLICT, "This model does not leave", &why)
+    Problem::new(StatusCode::CONFLICT, "This model cannot be exported", &why)
 }
 
-/// A card as a file.
+/// Returns a model card file as a download.
 fn text(card: &ModelCard, name: &str) -> Result<Response, Problem> {
     let texts = card.files().map_err(|error| Problem::broken(&error))?;
     let text = texts.into_iter().find(|(known, _)| *known == name);
@@ -178,8 +178,8 @@ fn links(visitor: &Visitor, id: &str) -> Markup {
                 @if visitor.admits("/models/{job}/release.tar") {
                     p {
                         a href={ "/models/" (id) "/release.tar" } { "Signed release" }
-                        ": the model with its card, where it comes from in forms that other software reads, and a \
-                         signature over all of it. Unpack it and check it with " code { "simulate verify" } "."
+                        ": the model with its card, its provenance in machine-readable formats, and a signature over \
+                         all of it. Unpack it and check it with " code { "simulate verify" } "."
                     }
                 }
             }

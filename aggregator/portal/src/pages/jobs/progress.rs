@@ -1,4 +1,4 @@
-//! How far a job has come, and how it is with each of its agencies.
+//! Renders a job's progress and the status of each of its agencies.
 
 use maud::{Markup, html};
 use tributary_control_plane::jobs::status::JobStatus;
@@ -9,10 +9,10 @@ use tributary_wire::session::RefusalCode;
 
 use crate::content::figures::Figures;
 
-/// Most agencies of a table that is open from the beginning.
+/// Maximum number of agencies in a table that is expanded by default.
 const OPEN: usize = 20;
 
-/// What kind of news a job's state is.
+/// Returns the badge colour for a job's state.
 pub fn tone(job: &JobStatus) -> Tone {
     match job.state {
         JobState::Waiting => Tone::Waits,
@@ -25,7 +25,7 @@ pub fn tone(job: &JobStatus) -> Tone {
     }
 }
 
-/// Why an agency takes no part yet, by the code that it has given.
+/// Describes why an agency defers a job.
 pub fn waits_for(why: &RefusalReason) -> String {
     match why.cause() {
         Some(RefusalCode::NotApproved) => "waits for a data steward".to_owned(),
@@ -34,7 +34,7 @@ pub fn waits_for(why: &RefusalReason) -> String {
     }
 }
 
-/// For lists: a bar for a job that runs, a word for others.
+/// Renders a job's status for lists: a progress bar if it is running, and otherwise a badge.
 pub fn in_short(job: &JobStatus) -> Markup {
     match job.state {
         JobState::Training if job.rounds > 0 => {
@@ -44,9 +44,9 @@ pub fn in_short(job: &JobStatus) -> Markup {
     }
 }
 
-/// Its steps, its rounds and the time that is left.
+/// Renders a job's stages, rounds and estimated remaining time.
 pub fn section(job: &JobStatus, figures: Option<&Figures>, is_question: bool) -> Markup {
-    // One that ends early has all the rounds that it needs.
+    // A job that stopped early counts as complete.
     let (done, all) = (job.round, if job.state == JobState::Done { job.round } else { job.rounds });
     let reached = match job.state {
         JobState::Done => 4,
@@ -67,7 +67,7 @@ pub fn section(job: &JobStatus, figures: Option<&Figures>, is_question: bool) ->
     };
     let way: Vec<(&str, Step)> = names.into_iter().zip((0..).map(step)).collect();
     let mut words = format!("{done} of {all} rounds are certified");
-    // Nothing can be said of one that lacks somebody.
+    // No estimate is possible while the job is stalled or lacks an agency.
     let goes_on = job.state == JobState::Training
         && !job.stalled
         && job.missing.is_empty()
@@ -75,7 +75,7 @@ pub fn section(job: &JobStatus, figures: Option<&Figures>, is_question: bool) ->
     let pace = figures.and_then(|figures| figures.pace).filter(|pace| goes_on && *pace > 0);
     if let Some(pace) = pace {
         let left = pace.saturating_mul(u64::from(all.saturating_sub(done))) / 1000;
-        words += &format!("; the rest takes {} at the pace of the last ones", about(left));
+        words += &format!("; the rest takes {} at the current pace", about(left));
     }
     html! {
         section {
@@ -86,7 +86,7 @@ pub fn section(job: &JobStatus, figures: Option<&Figures>, is_question: bool) ->
     }
 }
 
-/// So many seconds, no more exactly than they are known.
+/// Formats a duration approximately.
 fn about(seconds: u64) -> String {
     match seconds {
         0..60 => "less than a minute".to_owned(),
@@ -97,7 +97,7 @@ fn about(seconds: u64) -> String {
     }
 }
 
-/// Each agency of a job; first those that somebody may have to call.
+/// Renders a job's agencies, starting with those that may need attention.
 pub fn agencies(names: &[String], job: &JobStatus, figures: Option<&Figures>) -> Markup {
     let mut all: Vec<(&String, Option<(Tone, String)>)> =
         names.iter().map(|name| (name, standing(name, job))).collect();
@@ -140,7 +140,7 @@ fn standing(name: &String, job: &JobStatus) -> Option<(Tone, String)> {
     let lists = [
         (&job.missing, Tone::Bad, "not connected"),
         (&job.asked, Tone::Waits, "has not accepted yet"),
-        (&job.waiting_for, Tone::Busy, "is waited for"),
+        (&job.waiting_for, Tone::Busy, "awaited"),
         (&job.survivors_last, Tone::Good, "takes part"),
     ];
     let found = lists.into_iter().find(|(list, ..)| list.contains(name));

@@ -1,4 +1,4 @@
-//! Says in plain words what an open job waits for and who can end the wait, from the typed reasons in its status.
+//! Explains why an open job is waiting and who can unblock it, from the typed reasons in its status.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ fn in_queue(job: &JobStatus) -> String {
         _ if job.held => held(),
         Some(WaitReason::Held) => held(),
         Some(WaitReason::AgenciesMissing { agencies }) => format!(
-            "It waits for {} to connect with the dataset {}, and then starts by itself. An operator can contact them.",
+            "It waits for {} to connect with the dataset {}, and then starts automatically. An operator can contact them.",
             names(agencies),
             job.dataset
         ),
@@ -50,7 +50,7 @@ fn in_queue(job: &JobStatus) -> String {
             format!("It waits for a data steward at {} to join the job's project.", names(agencies))
         }
         Some(WaitReason::NoCapacity) => {
-            "It waits for other jobs to end, because the aggregator has no room for another one. It then starts by itself."
+            "It waits for other jobs to end, because the aggregator has no free slot. It then starts automatically."
                 .to_owned()
         }
         Some(WaitReason::Damaged) => damaged(),
@@ -90,17 +90,17 @@ fn while_running(job: &JobStatus) -> Vec<String> {
             names(agencies)
         )),
         Some(PauseReason::Turn) => reasons
-            .push("It takes turns with another job at the same agencies, and continues by itself.".to_owned()),
+            .push("It takes turns with another job at the same agencies, and continues automatically.".to_owned()),
         Some(PauseReason::NextAttempt) => {
             reasons.push("It waits a moment before the next attempt at this round.".to_owned());
         }
         Some(PauseReason::Handover) => reasons
-            .push("It waits for a process of the aggregator to take it over, and continues by itself.".to_owned()),
+            .push("It waits for a process of the aggregator to take it over, and continues automatically.".to_owned()),
         Some(PauseReason::Halted) => {
             reasons.push("It waits for an operator: the aggregator has halted it.".to_owned());
         }
         Some(PauseReason::StoreUnavailable) => reasons.push(
-            "It waits for the aggregator's storage, which an operator can repair. It then continues by itself."
+            "It waits for the aggregator's storage, which an operator can repair. It then continues automatically."
                 .to_owned(),
         ),
         Some(PauseReason::Damaged) => reasons.push(damaged()),
@@ -147,7 +147,7 @@ fn deferrals(job: &JobStatus) -> Vec<String> {
 
 fn busy<T: AsRef<str>>(agencies: &[T]) -> String {
     format!(
-        "It waits for other jobs at {} to make room, and then starts by itself.",
+        "It waits for other jobs at {} to free a slot, and then starts automatically.",
         names(agencies)
     )
 }

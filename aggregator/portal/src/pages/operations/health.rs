@@ -19,7 +19,7 @@ const LISTED_DAYS: i64 = 30;
 /// Most names in one sentence.
 const MAX_NAMES: usize = 12;
 
-/// What needs an operator, each with its remedy.
+/// Renders the problems that need an operator, each with its remedy.
 pub fn problems(state: &Operations, now: i64) -> Markup {
     let mut found: Vec<(Tone, &str, Markup)> = Vec::new();
     let mut add = |tone, kind, subject: Option<String>, remedy: &str| {
@@ -41,7 +41,7 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
         Tone::Bad,
         "no valid certificate",
         absent(|agency| agency.report.certificate.is_none()),
-        "`aggregator enrol token` makes a token for a new certificate.",
+        "`aggregator enrol token` creates a token for a new certificate.",
     );
     add(
         Tone::Bad,
@@ -60,7 +60,7 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
     found.extend(blocked.take(MAX_NAMES).map(|job| {
         let cause = if job.reason.is_empty() { &job.step } else { &job.reason };
         let text = html! { a href={ "/jobs/" (job.id) } { (job.id) } p.note { (cause) } };
-        (Tone::Bad, "job stands still", text)
+        (Tone::Bad, "job stalled", text)
     }));
     html! {
         section.attention[!found.is_empty()] {
@@ -105,7 +105,7 @@ pub fn certificates(state: &Operations, now: i64) -> Markup {
         section {
             h2 { "Certificates that expire soon" }
             @if soon.is_empty() { p { "None expires within " (LISTED_DAYS) " days." } } @else {
-                (table("Certificates, the first to expire first", &columns, &rows))
+                (table("Certificates, by expiry date", &columns, &rows))
                 (omitted(soon.len(), "`aggregator certificate list` shows all."))
             }
             @for one in later.filter(|one| !matches!(one.holder, Holder::Member(_))) {

@@ -27,7 +27,7 @@ pub fn agencies(all: &[AgencyState], wanted: &str) -> Markup {
                 (Tone::Good, format!("connected since {}", utc_day(session.since)))
             }
             (None, Some(since)) => {
-                (Tone::Bad, format!("away since {}: older budget book", utc_day(since)))
+                (Tone::Bad, format!("away since {}: outdated budget ledger", utc_day(since)))
             }
             (None, None) => (Tone::Bad, "not connected".to_owned()),
         };

@@ -21,7 +21,7 @@ use crate::request::visitor::Visitor;
 /// The address of the page.
 pub const PATH: &str = "/operations";
 
-/// What the tables are narrowed to.
+/// The filter for the tables.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Search {

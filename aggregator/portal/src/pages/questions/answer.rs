@@ -1,4 +1,4 @@
-//! `/answers/JOB`: the answer to a question as soon as it is there, and what it waits for until then.
+//! The `/answers/JOB` page: a query's answer, or its progress until the answer is available.
 
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ use crate::pages::jobs::job::Choice;
 use crate::request::page_content::{self, PageContent, Problem};
 use crate::request::visitor::Visitor;
 
-/// What the button says that leads to asking once more.
+/// The label of the button that repeats a query.
 pub const AGAIN: &str = "Ask again, at the full cost";
 
-/// The page; it is read again by itself until there is an answer, or nobody will give one.
+/// Renders the page, which refreshes itself until the query ends.
 ///
 /// # Errors
-/// For a job that there is not, or that trains a model; for an answer that does not hold, or from the store.
+/// If the job is unknown or not a query, if its evidence fails verification, or from the store.
 pub async fn page(
     visitor: Visitor,
     Path(id): Path<String>,
@@ -59,10 +59,10 @@ pub async fn page(
     };
     let goes_on = matches!(status.state, JobState::Waiting | JobState::Training);
     let reload = (goes_on && !choice.stays()).then(|| pause(age));
-    Ok(PageContent { reload, ..PageContent::new("Question and answer", main) })
+    Ok(PageContent { reload, ..PageContent::new("Query and answer", main) })
 }
 
-/// The answer for programs, or a figure of it as a picture.
+/// Downloads the answer as data, or one of its charts as an image.
 ///
 /// # Errors
 /// As [`page`], and where there is no answer yet.
@@ -71,7 +71,7 @@ pub async fn file(
     Path((id, name)): Path<(String, String)>,
 ) -> Result<Response, Problem> {
     let none =
-        || Problem::unknown("The question's page has links to its answer once that is there.");
+        || Problem::unknown("The query's page links to its answer once that is available.");
     let job = job_names::job(&visitor.view(), &id).await?;
     question(&job)?;
     let wanted = drawn::File::named(&name);
@@ -88,10 +88,10 @@ pub async fn file(
     Ok(page_content::download(kind, &format!("{id}-{name}"), Body::from(text)))
 }
 
-/// The answer of a question that is done, with whom it is from and what it has cost.
+/// Renders a finished query's answer, with the contributing agencies and the cost.
 ///
 /// # Errors
-/// If the answer does not hold, or from the store.
+/// If the evidence fails verification, or from the store.
 pub async fn shown(
     visitor: &Visitor,
     job: StoredJob,
@@ -116,7 +116,7 @@ pub async fn shown(
     })
 }
 
-/// A button that leads to asking once more, for those who may ask.
+/// Renders the button that repeats a query, if the visitor may submit one.
 pub fn again(visitor: &Visitor, id: &str, words: &str) -> Markup {
     html! {
         @if visitor.admits("/answers/{job}/again") {
@@ -125,7 +125,7 @@ pub fn again(visitor: &Visitor, id: &str, words: &str) -> Markup {
     }
 }
 
-/// Who gives no answer.
+/// Renders the agencies that prevented an answer, with the reason.
 fn without(ended: &Ended) -> Markup {
     let (agencies, why) = ended.without().unwrap_or_default();
     html! {
@@ -142,7 +142,7 @@ fn waiting(status: &JobStatus, since: Duration) -> Markup {
         section {
             h2 { "No answer yet" }
             @if lines.is_empty() {
-                p { "The agencies count. Mostly this takes a second or two." }
+                p { "The agencies are computing. This usually takes a second or two." }
             } @else {
                 ul { @for line in &lines { li { (line) } } }
             }
@@ -150,7 +150,8 @@ fn waiting(status: &JobStatus, since: Duration) -> Markup {
     }
 }
 
-/// Seconds until it is looked again: an answer takes a second or two, a person days.
+/// Returns the refresh interval in seconds. It grows with the query's age, because an answer takes seconds and an
+/// approval days.
 fn pause(age: u64) -> u32 {
     u32::try_from(age / 10).unwrap_or(u32::MAX).clamp(1, 30)
 }

@@ -1,6 +1,6 @@
-//! `/ask`: a question in SQL. First what it costs and how exact its answer will be, then a button that asks.
+//! The `/ask` page for SQL queries. It shows a query's cost and accuracy first, and then a button that submits it.
 //!
-//! What was typed is a part of the address, so that one can come back to it and change it.
+//! The form's input is part of the URL, so that users can return to it and edit it.
 
 use std::sync::Arc;
 
@@ -27,10 +27,10 @@ use crate::request::trouble::{Trouble, Wrong};
 use crate::request::turns::in_turn;
 use crate::request::visitor::Visitor;
 
-/// Most characters of a question here, as many as an address has room for.
+/// Maximum length of a query in the form, so that it fits in a URL.
 const MOST: u32 = 4000;
 
-/// The form; below it what the question costs, or the answer that is there already.
+/// Renders the form, followed by the query's cost or its stored answer.
 ///
 /// # Errors
 /// From the store.
@@ -39,7 +39,7 @@ pub async fn page(
     Query(fields): Query<Vec<(String, String)>>,
     Query(typed): Query<Typed>,
 ) -> Result<PageContent, Problem> {
-    // Whoever has chosen none has said so.
+    // An empty `study` parameter is an explicit choice of no study; an absent one is not.
     let is_open = !fields.iter().any(|(name, _)| name == "study");
     let (view, is_empty) = (visitor.view(), typed.sql.trim().is_empty());
     let studies = studies::all(&view).await?;
@@ -66,7 +66,7 @@ pub async fn page(
             }
         }
         Ok(Prepared::Known { job, .. }) => html! {
-            p { "This question is on its way already: " a href={ "/answers/" (job) } { "wait for its answer" } "." }
+            p { "This query has been submitted already: " a href={ "/answers/" (job) } { "wait for its answer" } "." }
         },
         Ok(Prepared::New(new)) => {
             let offer = offer::before_asking(&visitor, &new.spec, &typed, &studies, &entries);
@@ -77,15 +77,15 @@ pub async fn page(
         }
         Err(Trouble::Other(problem)) => return Err(problem),
     };
-    // The address of the form leads there: in most windows it is out of sight.
+    // The form's action scrolls to this anchor, which is below the fold in most windows.
     let below = html! { div id="costs" { (below) } };
     sheet(&visitor, &own, &typed, None, &below).await
 }
 
-/// Asks, and leads to where the answer will be.
+/// Submits the query and redirects to its answer page.
 ///
 /// # Errors
-/// For one question too many, or from the store.
+/// If the user's queue quota is reached, or from the store.
 pub async fn ask(visitor: Visitor, Form(typed): Form<Typed>) -> Result<Response, Problem> {
     let (who, view, asked) = (visitor.clone(), visitor.view(), typed.clone());
     let done = in_turn(async move {
@@ -103,7 +103,7 @@ pub async fn ask(visitor: Visitor, Form(typed): Form<Typed>) -> Result<Response,
     }
 }
 
-/// The address of the form with this text in it.
+/// Returns the URL of the form, prefilled with `sql`.
 pub fn address(sql: &str) -> String {
     let written = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'-' | b'.' => {
@@ -122,7 +122,7 @@ fn approved(visitor: &Visitor, mut own: Vec<StudyStatus>) -> Vec<StudyStatus> {
     own
 }
 
-/// Chooses the study that covers the question, where nobody has chosen another or none.
+/// Preselects the study that covers the query, unless the user has made a choice.
 fn with_study(own: &[StudyStatus], entries: &[Entry], typed: Typed, is_open: bool) -> Typed {
     if !is_open && typed.study != ANY {
         return typed;
@@ -147,14 +147,14 @@ async fn sheet(
     let problem =
         wrong.filter(|wrong| wrong.field == "project").map(|wrong| wrong.problem.as_str());
     let project = projects::field(&visitor.view(), &typed.project, problem).await?;
-    Ok(PageContent::new("Ask a question", html! { (form(typed, wrong, own, &project)) (below) }))
+    Ok(PageContent::new("Run a query", html! { (form(typed, wrong, own, &project)) (below) }))
 }
 
 fn start() -> Markup {
     html! {
         p.note {
             "The page of each dataset in the " a href="/catalogue" { "catalogue" }
-            " has its columns, and an example of a question."
+            " has its columns and an example query."
         }
     }
 }
@@ -172,12 +172,12 @@ fn form(typed: &Typed, wrong: Option<&Wrong>, own: &[StudyStatus], project: &Mar
     };
     let within = Field {
         name: "within",
-        label: "Exact to so many rows",
-        hint: "A count is then as exact as that in 95 of 100 cases. Leave it empty for the usual noise.",
+        label: "Accuracy in rows",
+        hint: "A count is this accurate with 95 % probability. Leave it empty for the default noise.",
         value: &typed.within,
     };
     let usual = format!(
-        "{USUAL_NOISE} if both are empty. Twice as much costs a quarter, and the answer is half as exact."
+        "{USUAL_NOISE} if both are empty. Twice the noise costs a quarter as much and doubles the error."
     );
     let noise =
         Field { name: "noise", label: "Or noise multiplier", hint: &usual, value: &typed.noise };
@@ -188,7 +188,7 @@ fn form(typed: &Typed, wrong: Option<&Wrong>, own: &[StudyStatus], project: &Mar
         value: &typed.person,
     };
     html! {
-        // Without a token: it changes nothing.
+        // This form changes nothing, so it needs no CSRF token.
         form action="/ask#costs" {
             (checked(sql, problem("sql"), |field| field.short_lines(6, MOST)))
             (wrong.and_then(|wrong| place(&typed.sql, wrong.at?)).unwrap_or_default())
@@ -206,11 +206,11 @@ fn form(typed: &Typed, wrong: Option<&Wrong>, own: &[StudyStatus], project: &Mar
     }
 }
 
-/// Under which study a question is asked: one of the visitor's own that are approved, the one that was named, or none.
+/// Renders the study selector, with the visitor's approved studies, any study named in the request, and none.
 fn study(typed: &str, problem: Option<&str>, own: &[StudyStatus]) -> Markup {
     let mut choices = vec![("", "None".to_owned())];
     if typed == ANY {
-        choices.insert(0, (ANY, "The one that covers the question".to_owned()));
+        choices.insert(0, (ANY, "The one that covers the query".to_owned()));
     }
     choices.extend(own.iter().map(|study| {
         let (title, about, stands) = (&study.study.title, &study.study.dataset, study.in_short());
@@ -222,11 +222,11 @@ fn study(typed: &str, problem: Option<&str>, own: &[StudyStatus]) -> Markup {
     let choices: Vec<(&str, &str, bool)> =
         choices.iter().map(|(hash, words)| (*hash, words.as_str(), *hash == typed)).collect();
     let said =
-        hint(problem, "Without one those agencies answer whose policy asks nobody about it.");
+        hint(problem, "Without a study, only agencies whose policies require no approval will answer.");
     marked(problem, &one_of("study", "Study", &said, &choices))
 }
 
-/// The line of the text that something is about, with the word marked.
+/// Renders the SQL line that has an error, with the offending word highlighted.
 fn place(sql: &str, (line, character): (u64, u64)) -> Option<Markup> {
     let line = sql.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
     let before = usize::try_from(character).ok()?.checked_sub(1)?;
@@ -234,23 +234,23 @@ fn place(sql: &str, (line, character): (u64, u64)) -> Option<Markup> {
     let (before, rest) = line.split_at(start);
     let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
     let end = rest.find(|letter: char| !is_word(letter)).unwrap_or(rest.len());
-    // A sign is a word of its own.
+    // A symbol is highlighted by itself.
     let end = if end == 0 { rest.chars().next().map_or(0, char::len_utf8) } else { end };
     let (word, after) = rest.split_at(end);
     Some(html! {
-        p.note { "It is about the marked place:" }
+        p.note { "The error is at the marked position:" }
         pre.text { (before) mark { (if word.is_empty() { "(the end)" } else { word }) } (after) }
     })
 }
 
-/// What a question costs, with the button that asks it.
+/// Renders a query's cost and the submit button.
 fn costs(new: &New, typed: &Typed, token: &str) -> Markup {
     let Typed { sql, within, noise, person, study, .. } = typed;
     let fields =
         [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("study", study)];
     let hidden = html! {
         @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
-        // As it was shown.
+        // Submit to the project that the preview showed.
         input type="hidden" name="project" value=(new.spec.project.as_deref().unwrap_or(NONE));
     };
     let button = format!("Ask {}", agencies_in_words(new.spec.agencies.len()));

@@ -1,4 +1,4 @@
-//! An answer as people see it and take it with them: charts and table, pictures, CSV and JSON.
+//! Renders an answer as charts and a table, and as SVG, CSV and JSON downloads.
 
 use maud::{Markup, PreEscaped, html};
 use tributary_control_plane::query::Answered;
@@ -11,17 +11,17 @@ use super::question::cells;
 use crate::content::answers::Given;
 use crate::content::charts;
 
-/// Most charts on a page; further ones are there as pictures.
+/// Maximum number of charts on a page. The others are available as downloads.
 const CHARTS: usize = 6;
 
-/// Most rows of a table that is open from the beginning, below charts.
+/// Maximum number of rows in a table below charts that is expanded by default.
 const OPEN: usize = 24;
 
-/// How the charts are read.
+/// The caption that explains the charts' intervals.
 const INTERVALS: &str = "Whiskers and bands are 95 % intervals of the noise that protects the records. They say nothing \
                          of people beyond these records.";
 
-/// An answer as a file.
+/// A download format of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum File {
     /// Comma-separated values.
@@ -33,7 +33,7 @@ pub enum File {
 }
 
 impl File {
-    /// By the last part of its address.
+    /// Parses a download's file name.
     pub fn named(name: &str) -> Option<Self> {
         let number = name.strip_prefix("column-").and_then(|rest| rest.strip_suffix(".svg"));
         let picture = number.and_then(|number| number.parse().ok()).map(Self::Picture);
@@ -48,7 +48,7 @@ impl File {
         }
     }
 
-    /// Its media type and text; `None` for a column that has no chart.
+    /// Returns the download's media type and content, or `None` for a column without a chart.
     pub fn of(
         self,
         Given { answered, warnings, .. }: &Given,
@@ -60,7 +60,7 @@ impl File {
             Self::Picture(number) => {
                 let (_, chart) =
                     charts(answered, answer).into_iter().find(|(at, _)| at + 1 == number)?;
-                // A picture travels without its page.
+                // A downloaded image must be understandable without its page.
                 let (spec, agencies) = (answered.spec(), answered.agencies(None));
                 let source =
                     format!("Dataset {} of {agencies}, on {}.", spec.dataset, answered.day());
@@ -73,7 +73,7 @@ impl File {
     }
 }
 
-/// The figures of an answer, and what ends it: links to its files, and the table of what was drawn.
+/// Renders an answer in two parts: its figures, and a footer with the download links and the charted data as a table.
 pub fn answer(answered: &Answered, answer: &Answer) -> (Markup, Markup) {
     let charts = charts(answered, answer);
     let address = |file: File| format!("/answers/{}/{}", answered.job, file.name());
@@ -81,7 +81,7 @@ pub fn answer(answered: &Answered, answer: &Answer) -> (Markup, Markup) {
     let has_groups = answered.spec().query.as_ref().is_some_and(|query| !query.groups.is_empty());
     let figures = html! {
         @if answer.rows.is_empty() {
-            p { "No group fits the question, or none is large enough to be shown." }
+            p { "No group matches the query, or none is large enough to be shown." }
         } @else if charts.is_empty() {
             (table)
         } @else if !has_groups {
@@ -101,7 +101,7 @@ pub fn answer(answered: &Answered, answer: &Answer) -> (Markup, Markup) {
             a href=(address(File::Csv)) { "CSV" }
             a href=(address(File::Json)) { "JSON" }
             @for (at, _) in &charts {
-                a href=(address(File::Picture(at + 1))) { "Picture of " (answer.columns.get(*at).map_or("", String::as_str)) }
+                a href=(address(File::Picture(at + 1))) { "Chart of " (answer.columns.get(*at).map_or("", String::as_str)) }
             }
         }
         @if has_groups && !charts.is_empty() {
@@ -120,7 +120,7 @@ fn has_intervals(chart: &Chart) -> bool {
     chart.marks.iter().any(|mark| !mark.interval.is_empty())
 }
 
-/// A figure of all rows.
+/// Returns the tile for an ungrouped aggregate.
 fn tile(chart: &Chart) -> Option<Tile> {
     let mark = chart.marks.first()?;
     let words = match mark.interval.as_str() {

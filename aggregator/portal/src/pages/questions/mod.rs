@@ -1,4 +1,4 @@
-//! The pages that ask a question in SQL and show its answer.
+//! The pages that run an SQL query and show its answer.
 
 mod analysis;
 pub mod answer;

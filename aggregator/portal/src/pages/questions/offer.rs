@@ -1,5 +1,5 @@
-//! The study that somebody could ask a question under, and has not named: without it they may wait for data stewards who
-//! have decided already.
+//! Suggests a study for a query that names none. Without it, the query may wait for data stewards who have already
+//! approved the study.
 
 use maud::{Markup, html};
 use tributary_control_plane::catalogue::Entry;
@@ -12,7 +12,7 @@ use crate::content::asking::{self, Typed};
 use crate::request::page_content::Problem;
 use crate::request::visitor::Visitor;
 
-/// Above the cost of a question without a study: the visitor's study that covers it, or why none does.
+/// Renders the hint above a query's cost: the visitor's study that covers it, or the reason why none does.
 pub fn before_asking(
     visitor: &Visitor,
     spec: &JobSpec,
@@ -31,7 +31,7 @@ pub fn before_asking(
     let Typed { sql, within, noise, person, project, .. } = typed;
     let said = if let Some(study) = asking::covering(&approved, typed, entries) {
         html! {
-            p { "Your study " (link(study)) " covers this question (" (study.in_short()) "). Under it no data steward is asked again." }
+            p { "Your study " (link(study)) " covers this query (" (study.in_short()) "). Under it no data steward is asked again." }
             form action="/ask#costs" {
                 @for (name, value) in [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("project", project), ("study", &study.hash)] {
                     input type="hidden" name=(name) value=(value);
@@ -40,12 +40,12 @@ pub fn before_asking(
             }
         }
     } else if let Some(study) = approved.first() {
-        html! { p { "Your study " (link(study)) " does not cover this question: it allows none, or names other columns." } }
+        html! { p { "Your study " (link(study)) " does not cover this query: it allows none, or names other columns." } }
     } else if let Some(study) = open.first() {
-        html! { p { "No agency has approved your study " (link(study)) " yet. Until then data stewards may have to decide about this question by itself." } }
+        html! { p { "No agency has approved your study " (link(study)) " yet. Until then data stewards may have to review this query separately." } }
     } else if !strict.is_empty() && visitor.admits("/studies/new") {
         html! {
-            p { "The terms of " (strict.join(", ")) " ask for a study, and you have none about this dataset." }
+            p { "The terms of " (strict.join(", ")) " require a study, and you have none for this dataset." }
             form action="/studies/new" {
                 input type="hidden" name="dataset" value=(spec.dataset);
                 button type="submit" { "Ask for access" }
@@ -54,10 +54,11 @@ pub fn before_asking(
     } else {
         return Markup::default();
     };
-    html! { section.attention { h2 { "This question names no study" } (said) } }
+    html! { section.attention { h2 { "This query names no study" } (said) } }
 }
 
-/// Below the visitor's own question that waits for a data steward: that they have a study which is approved.
+/// Renders a hint below the visitor's own query if it waits for a data steward although the visitor has an approved
+/// study.
 ///
 /// # Errors
 /// From the store.
@@ -76,10 +77,10 @@ pub async fn while_waiting(
     Ok(html! {
         @if let Some(study) = approved.iter().find(answers) {
             section.attention {
-                h2 { "This question names no study" }
+                h2 { "This query names no study" }
                 p {
                     "Your study " (link(study)) " is about this dataset (" (study.in_short()) "). What it covers needs no further decision: "
-                    a href={ "/jobs/" (job.id) "/cancel" } { "cancel this question" } " and "
+                    a href={ "/jobs/" (job.id) "/cancel" } { "cancel this query" } " and "
                     a href={ "/ask?study=" (study.hash) } { "ask under the study" } "."
                 }
             }

@@ -1,4 +1,4 @@
-//! What a question costs, and tables of what comes of it.
+//! Renders a query's cost preview and result tables.
 
 use maud::{Markup, html};
 use tributary_control_plane::query::few;
@@ -7,23 +7,23 @@ use tributary_sql::show::{self, Cells, Heading};
 
 use crate::content::asking::New;
 
-/// What is asked and leaves each agency, what that costs, how exact the answer will be, and who is not asked.
+/// Renders the data that leaves each agency, the privacy cost, the expected accuracy and the omitted agencies.
 pub fn costs(question: &New) -> Markup {
     let New { spec, forecast, without, warnings } = question;
     html! {
         @for line in &forecast.words { p { (line) } }
         p { "Cost to each agency: " (forecast.cost.to_string()) "." }
-        (cells("How exact the answer will be", &show::widths(forecast)))
+        (cells("How accurate the answer will be", &show::widths(forecast)))
         @for warning in warnings { p.problem { (warning) "." } }
         @if let Some(few) = few(spec.agencies.len()) { p.problem { "Note: " (few) "." } }
         @if !without.is_empty() {
-            h3 { "Who is not asked" }
+            h3 { "Omitted agencies" }
             ul { @for why in without { li { (why) } } }
         }
     }
 }
 
-/// A table with the cells that terminals show.
+/// Renders the terminal output's cells as an HTML table.
 pub fn cells(caption: &str, cells: &Cells) -> Markup {
     let words = cells.columns.iter().map(|column| match &column.interval_of {
         Some(figure) => format!("{} of {figure}", column.words),

@@ -1,5 +1,5 @@
-//! `/answers/JOB/again`: the same question once more, at the full cost; without those that gave no answer, if there was
-//! none.
+//! The `/answers/JOB/again` page, which repeats a query at the full cost, without any agencies that prevented its
+//! answer.
 
 use axum::extract::Path;
 use axum::response::Redirect;
@@ -22,12 +22,12 @@ use crate::request::trouble::Trouble;
 use crate::request::turns::in_turn;
 use crate::request::visitor::Visitor;
 
-/// An earlier question, as it can be asked once more.
+/// An earlier query, prepared for resubmission.
 struct Again {
     inquiry: Inquiry,
     /// An answer that the earlier job has is not reused: the visitor wants a new one.
     reuse: Reuse,
-    /// Whether the earlier one waits for somebody who is not asked any more.
+    /// Whether the earlier job is still waiting for an agency that is now omitted.
     waits: bool,
     /// The catalogue that it was made from.
     entries: Vec<Entry>,
@@ -42,7 +42,7 @@ impl Again {
             Some(hash) => Some(studies::status(view, hash).await?),
             None => None,
         };
-        let none = || Problem::unknown("This job asks nothing.");
+        let none = || Problem::unknown("This job is not a query.");
         let mut inquiry = Inquiry::again(spec, &entries, study.as_ref()).ok_or_else(none)?;
         let status = arrange::status_of(view, &job).await?;
         let ended = Ended::of(&status, true).unwrap_or_default();
@@ -54,10 +54,10 @@ impl Again {
     }
 }
 
-/// What it costs, with the button that asks.
+/// Renders the cost and the submit button.
 ///
 /// # Errors
-/// For a job that asks nothing, if too few agencies are left, or from the store.
+/// If the job is not a query or too few agencies remain, or from the store.
 pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, Problem> {
     let ((_, token), who, asked) = (visitor.person()?, visitor.clone(), id.clone());
     let prepared = in_turn(async move {
@@ -70,14 +70,14 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
         },
         Prepared::New(new) => costs(&new, &id, token),
     };
-    let main = html! { (main) p { a href={ "/answers/" (id) } { "Back to the question" } } };
+    let main = html! { (main) p { a href={ "/answers/" (id) } { "Back to the query" } } };
     Ok(PageContent::new("Ask again", main))
 }
 
-/// Asks, and leads to where the answer will be.
+/// Submits the query and redirects to its answer page.
 ///
 /// # Errors
-/// As [`page`], and for one question too many.
+/// As [`page`], and if the user's queue quota is reached.
 pub async fn ask(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, Problem> {
     let asked = in_turn(async move {
         let Again { inquiry, reuse, waits, .. } = Again::of(&visitor.view(), &id).await?;
@@ -87,7 +87,7 @@ pub async fn ask(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, P
             let ended =
                 cancellation::cancel(&visitor.portal.store, &id, actor.name(), own_only, &actor);
             match ended.await {
-                // Somebody else's waits on.
+                // Another user's job cannot be cancelled, and keeps waiting.
                 Ok(()) | Err(OperationError::Refused(_)) => {}
                 Err(error) => return Err(error.into()),
             }

@@ -1,4 +1,4 @@
-//! `/studies/STUDY/close`: closes a study before its last day, after asking.
+//! The `/studies/STUDY/close` page, which closes a study early after confirmation.
 
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -11,7 +11,7 @@ use tributary_render::forms;
 use crate::request::page_content::{PageContent, Problem};
 use crate::request::visitor::Visitor;
 
-/// Whether somebody may close a study, and can.
+/// Whether the study is open and the visitor may close it.
 pub fn may_close(visitor: &Visitor, study: &StudyStatus) -> bool {
     let is_for = visitor.member().is_some_and(|member| own_only(member).is_none());
     !study.is_over
@@ -19,27 +19,27 @@ pub fn may_close(visitor: &Visitor, study: &StudyStatus) -> bool {
         && visitor.admits("/studies/{study}/close")
 }
 
-/// Asks whether to close it.
+/// Renders the confirmation page.
 ///
 /// # Errors
-/// For a study that there is not, that is over, or that is somebody else's.
+/// If the study is unknown, has ended or belongs to another user.
 pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageContent, Problem> {
     let (_, token) = visitor.person()?;
     let study = studies::status(&visitor.view(), &hash).await?;
     if !may_close(&visitor, &study) {
-        let text = format!("It is one of {} and {}.", study.submitter, study.in_short());
+        let text = format!("It belongs to {}. Status: {}.", study.submitter, study.in_short());
         return Err(Problem::new(StatusCode::CONFLICT, "This study cannot be closed", &text));
     }
     let address = format!("/studies/{}", study.hash);
     let main = html! {
-        p { "No job or question can name it from then on. Those that wait or run go on." }
+        p { "No new job or query can use it. Waiting and running jobs continue." }
         (forms::post(&format!("{address}/close"), token, &Markup::default(), "Close the study"))
         p { a href=(address) { "Leave it open" } }
     };
     Ok(PageContent::new(format!("Close {}?", study.study.title), main))
 }
 
-/// Closes it.
+/// Closes the study.
 ///
 /// # Errors
 /// As [`page`].

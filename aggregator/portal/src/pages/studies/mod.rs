@@ -1,4 +1,4 @@
-//! `/studies`: who has asked for access to which dataset, and what agencies say, in short.
+//! The `/studies` page: all studies, with a summary of the agencies' decisions.
 
 pub mod close;
 pub mod request;
@@ -23,11 +23,11 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, Problem> {
             form action="/studies/new" { button type="submit" { "Ask for access to a dataset" } }
             section {
                 h2 { "Yours" }
-                @if own.is_empty() { p { "You have asked for none yet." } } @else { (list("Your studies", &own)) }
+                @if own.is_empty() { p { "You have not requested a study yet." } } @else { (list("Your studies", &own)) }
             }
         }
         section {
-            h2 { "Those of others" }
+            h2 { "Other users' studies" }
             @if others.is_empty() { p { "There are none." } } @else { (list("Studies of others", &others)) }
         }
     };

@@ -23,10 +23,10 @@ use crate::pages::projects;
 use crate::request::page_content::{PageContent, Problem};
 use crate::request::visitor::Visitor;
 
-/// Where the form is, and where it goes.
+/// The path of the form and of its action.
 const HERE: &str = "/studies/new";
 
-/// Kinds of research, and what each is.
+/// The kinds of research, with their labels.
 const RESEARCH: [(&str, &str); 5] = [
     ("general", "Anything"),
     ("health", "Health and medicine"),
@@ -35,7 +35,7 @@ const RESEARCH: [(&str, &str); 5] = [
     ("methods", "General methods"),
 ];
 
-/// What the form begins with.
+/// The query parameters that prefill the form.
 #[derive(Debug, Default, Deserialize)]
 pub struct About {
     /// The dataset.
@@ -43,7 +43,7 @@ pub struct About {
     dataset: String,
 }
 
-/// The form.
+/// Renders the form.
 ///
 /// # Errors
 /// From the store.
@@ -59,10 +59,10 @@ pub async fn page(visitor: Visitor, Query(about): Query<About>) -> Result<PageCo
         .await
 }
 
-/// Sends the study to the agencies that have its dataset, or says all that is wrong with it.
+/// Submits the study, or shows the form again with all errors.
 ///
 /// # Errors
-/// For one study too many, or from the store.
+/// If the user's study quota is reached, or from the store.
 pub async fn send(
     visitor: Visitor,
     Form(typed): Form<Vec<(String, String)>>,
@@ -85,7 +85,7 @@ pub async fn send(
             visitor.portal.submitted.notify_one();
             Ok(sent(&done))
         }
-        // About agencies and what they have, which only the store knows.
+        // These errors concern agencies and their datasets, which only the store can check.
         Err(OperationError::InvalidField { field, problem, .. }) => {
             let mistake = Mistake { field: field.to_owned(), problem };
             sheet(&view, &draft, &[mistake], token).await
@@ -116,7 +116,7 @@ fn sent(Requested { hash, notes }: &Requested) -> PageContent {
         }
         p { a href={ "/studies/" (hash.to_string()) } { "See what the agencies say" } }
     };
-    PageContent::new("The study is on its way", main)
+    PageContent::new("The study has been sent", main)
 }
 
 async fn sheet(
@@ -156,7 +156,7 @@ fn fields(draft: &Draft, mistakes: &[Mistake]) -> Markup {
     let purpose = Field {
         name: "purpose",
         label: "Purpose",
-        hint: "What shall be found out, and what for. A data steward at each agency reads every word of it.",
+        hint: "What the study aims to find out, and why. A data steward at each agency reads all of it.",
         value: &draft.purpose,
     };
     html! {
@@ -166,20 +166,20 @@ fn fields(draft: &Draft, mistakes: &[Mistake]) -> Markup {
         (line(
             "columns",
             "Columns",
-            "What its jobs read, with commas between the names. Left empty, what each agency's card shows.",
+            "The columns that its jobs read, separated by commas. Leave empty for those on each agency's card.",
             &draft.columns
         ))
         (line(
             "agencies",
             "Agencies",
-            "Names with commas between them. Left empty, all are asked that have the dataset.",
+            "Names separated by commas. Leave empty to ask all agencies that have the dataset.",
             &draft.agencies
         ))
         (research(&draft.research, problem("research")))
         (line(
             "disease",
             "Number of the disease",
-            "In MONDO, as in MONDO:0005148. For research about one disease alone.",
+            "In MONDO, as in MONDO:0005148. Only for research on a single disease.",
             &draft.disease
         ))
         (commercial(&draft.commercial))
@@ -192,8 +192,8 @@ fn fields(draft: &Draft, mistakes: &[Mistake]) -> Markup {
         (operations(&draft.operations, problem("operations")))
         (line(
             "epsilon",
-            "Most epsilon",
-            "So much of each dataset's privacy budget may all jobs of the study take together.",
+            "Maximum epsilon",
+            "The total that the study's jobs may spend of each dataset's privacy budget.",
             &draft.epsilon
         ))
         (line("until", "Last day", "Year, month and day, as in 2027-06-30.", &draft.until))
@@ -202,23 +202,22 @@ fn fields(draft: &Draft, mistakes: &[Mistake]) -> Markup {
 
 fn research(typed: &str, problem: Option<&str>) -> Markup {
     let choices = RESEARCH.map(|(value, words)| (value, words, value == typed));
-    let said = hint(problem, "Some datasets may be used for one kind alone.");
+    let said = hint(problem, "Some datasets may be used for only one kind of research.");
     marked(problem, &one_of("research", "Kind of research", &said, &choices))
 }
 
 fn commercial(typed: &str) -> Markup {
     let choices = [("no", "No"), ("yes", "Yes")];
     let choices = choices.map(|(value, words)| (value, words, value == typed));
-    one_of("commercial", "Does anybody earn money with the results?", "", &choices)
+    one_of("commercial", "Will the results be used commercially?", "", &choices)
 }
 
 fn operations(typed: &[String], problem: Option<&str>) -> Markup {
     let is_ticked = |name: &str| typed.iter().any(|one| one == name);
     let choices = Operation::ALL.map(|kind| (kind.name(), kind.name(), is_ticked(kind.name())));
-    let about = "A question in SQL is a query. A model takes training, mostly statistics of its columns, and \
-                 evaluation where it is measured on the way. Whether it treats groups of people alike takes fairness, and \
-                 whose data widened a gap between them direction and attribution. Jobs that compute anything else are \
-                 refused.";
+    let about = "An SQL query needs query. A model needs training, usually statistics for its columns, and evaluation if it is \
+     measured during training. Comparing groups of people needs fairness, and tracing a gap to agencies needs \
+     direction and attribution. Jobs that compute anything else are refused.";
     marked(
         problem,
         &boxes("operations", "What its jobs may compute", &hint(problem, about), &choices),

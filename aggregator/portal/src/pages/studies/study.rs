@@ -1,4 +1,4 @@
-//! `/studies/HASH`: a study in full, what each agency says to it, and its jobs.
+//! The `/studies/HASH` page: a study, each agency's decision, and the study's jobs.
 
 use axum::extract::Path;
 use maud::html;
@@ -17,10 +17,10 @@ use crate::request::page_content::{PageContent, Problem};
 use crate::request::turns::in_turn;
 use crate::request::visitor::Visitor;
 
-/// The page.
+/// Renders the study's page.
 ///
 /// # Errors
-/// For a study that there is not, or from the store.
+/// If the study is unknown, or from the store.
 pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageContent, Problem> {
     let view = visitor.view();
     let looked = in_turn(async move {
@@ -42,7 +42,7 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
         @if asks {
             form action="/ask" {
                 input type="hidden" name="study" value=(study.hash);
-                button type="submit" { "Ask a question under this study" }
+                button type="submit" { "Run a query under this study" }
             }
         }
         @if asks && study.study.operations.contains(&Operation::MAIN) {
@@ -56,7 +56,7 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
     Ok(PageContent::new(study.study.title.clone(), main))
 }
 
-/// The jobs that name a study, the newest first, and whether each asks a question.
+/// The jobs that name a study, the newest first, and whether each is a query.
 async fn jobs(view: &View, hash: &str) -> Result<Vec<(JobStatus, bool)>, OperationError> {
     let (jobs, positions) = (view.jobs_with(hash).await?, QueuePositions::now(view).await?);
     let of = |job: &StoredJob| {

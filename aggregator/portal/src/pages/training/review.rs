@@ -54,12 +54,12 @@ pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &s
                 h2 { "What it costs" }
                 p { (cost(review)) }
                 (summary(review))
-                h3 { "What to know" }
+                h3 { "Notes" }
                 ul { @for note in notes { li { (note.strip_prefix("note: ").unwrap_or(note)) } } }
                 @if let Some(id) = &review.duplicate {
                     p { "You have submitted this job already: " a href={ "/jobs/" (id) } { "follow it" } "." }
                 } @else if !is_refused {
-                    p.note { "No refusal is foreseen. Agencies may have limits that they do not publish, and decide for themselves." }
+                    p.note { "No refusal is expected. Agencies may have limits that they do not publish, and decide for themselves." }
                     (upload::form(SUBMIT, token, &hidden(&shown), &button))
                 }
             }

@@ -1,7 +1,8 @@
-//! Where the agencies' budget books stand, as their nodes say it: an older copy of an agency's state is told, and sees by
-//! it that it is one. An agency's node alone can judge that; the hub keeps one from taking the place of a node whose book
-//! goes further, and software out that knows nothing of this where a book is known. Knows no jobs and nothing of what a book
-//! holds.
+//! Tracks the head of each agency's budget ledger, to detect rollbacks.
+//!
+//! The hub sends the last known head to each connecting node, and only the node can determine that it is an outdated
+//! copy. The hub prevents such a copy from replacing a node with a longer ledger. Once a head is known, it also refuses
+//! software without this check. It never sees ledger contents.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
@@ -12,34 +13,35 @@ use tributary_wire::session::{BookMark, Hello, ToNode};
 
 use super::Hub;
 
-/// The first manifest version whose software says where its book stands. Builds before it have the same number otherwise.
+/// The first manifest version whose nodes report their ledger head. The software version does not distinguish earlier
+/// builds.
 const SAYS_ITS_BOOK: u32 = 10;
 
-/// How long a node takes to find out that its book falls short, at most. It ends the session then.
+/// Maximum time that a node needs to detect an outdated ledger and close its session.
 const FINDS_OUT: Duration = Duration::from_secs(30);
 
-/// What the nodes have said.
+/// The ledger heads that nodes have reported.
 #[derive(Debug, Default)]
 pub(super) struct KnownBooks {
-    /// By agency.
+    /// The latest head of each agency.
     known: HashMap<String, BookMark>,
-    /// Whether what earlier processes have written down is among it.
+    /// Whether the stored heads have been loaded.
     is_read: bool,
-    /// Agencies whose newest word is not written down yet.
+    /// Agencies whose latest head is not stored yet.
     unwritten: BTreeSet<String>,
-    /// Agencies whose node was told in its session that its book falls short, and when.
+    /// Agencies whose node was sent a head that its ledger does not reach in this session, with the time.
     reminded: HashMap<String, Instant>,
-    /// Agencies whose node stays away for that.
+    /// Agencies whose node refuses to connect because its ledger is outdated.
     away: BTreeSet<String>,
 }
 
 impl KnownBooks {
-    /// Whether an agency's node stays away because its book falls short.
+    /// Returns whether an agency's node refuses to connect because its ledger is outdated.
     pub(super) fn is_away(&self, agency: &str) -> bool {
         self.away.contains(agency)
     }
 
-    /// Takes what the store has, unless this process has heard more.
+    /// Adopts the stored head, unless this process has a newer one that is not stored yet.
     pub(super) fn read_again(&mut self, agency: &str, stored: Option<StoredBook>) {
         if let Some(StoredBook { entries, mark, .. }) = stored
             && !self.unwritten.contains(agency)
@@ -50,10 +52,10 @@ impl KnownBooks {
 }
 
 impl Hub {
-    /// What is known of an agency's book.
+    /// Returns the last known head of an agency's ledger.
     ///
     /// # Errors
-    /// If that cannot be read now: then it is not known that nothing is.
+    /// If the store cannot be read. Callers must not treat this as "no known head".
     pub(super) async fn known_book(
         &mut self,
         agency: &str,
@@ -69,8 +71,8 @@ impl Hub {
         Ok(self.books.known.get(agency).copied())
     }
 
-    /// A node says how far its book is: in the session that counts, so that the newest word is right even if it is a
-    /// shorter book. The agency has decided so.
+    /// Records the head reported in the agency's current session. The latest report wins even if the ledger is shorter,
+    /// because the agency has accepted that.
     pub(super) fn hear_book(&mut self, agency: &str, book: BookMark) {
         self.books.reminded.remove(agency);
         if self.books.known.insert(agency.to_owned(), book) != Some(book) {
@@ -78,7 +80,7 @@ impl Hub {
         }
     }
 
-    /// Tells a node, before anything else, what was heard last of its agency's book.
+    /// Sends a node its agency's last known ledger head, before any other frame.
     pub(super) fn remind(
         &mut self,
         agency: &str,
@@ -92,8 +94,8 @@ impl Hub {
         }
     }
 
-    /// The session of an agency has ended. One that ends as soon as the node has heard that its book falls short was ended for
-    /// that, and then `status` says so: otherwise people would look for a broken connection.
+    /// Records whether a session ended because of an outdated ledger, which is assumed if it ends soon after the head
+    /// was sent. `status` shows this, so that operators do not look for a network fault.
     pub(super) async fn note_away(&mut self, agency: &str) {
         let told = self.books.reminded.remove(agency);
         let is_away = told.is_some_and(|at| at.elapsed() < FINDS_OUT);
@@ -106,11 +108,11 @@ impl Hub {
         }
         let since = is_away.then(tributary_control_plane::unix_now);
         if let Err(error) = self.store.put_away(agency, since).await {
-            tracing::debug!(%agency, %error, "that its node stays away is not written down");
+            tracing::debug!(%agency, %error, "cannot store that the node refuses to connect");
         }
     }
 
-    /// Writes down what is new. What cannot be written is tried again with the next tick.
+    /// Stores changed ledger heads. A failed write is retried on the next tick.
     pub(super) async fn note_books(&mut self) {
         let new = self.books.unwritten.iter().filter_map(|agency| {
             let BookMark { entries, mark } = *self.books.known.get(agency)?;
@@ -123,38 +125,40 @@ impl Hub {
         match self.store.put_books(&new).await {
             Ok(()) => self.books.unwritten.clear(),
             Err(error) => {
-                tracing::debug!(%error, "how far budget books are is not written down yet");
+                tracing::debug!(%error, "cannot store ledger heads yet");
             }
         }
     }
 }
 
-/// How a node's book falls short of one that was heard of; whether it is a part of that, its agency alone can tell.
+/// Describes how a node's ledger falls behind the known head, if it does. Only the agency can check whether it is a
+/// prefix.
 pub(super) fn shortfall(hello: &Hello, known: Option<BookMark>) -> Option<String> {
     let known = known?;
     let own = match hello.book {
         Some(own) if own.entries > known.entries || own == known => return None,
-        Some(own) if own.entries == known.entries => "has another last entry".to_owned(),
+        Some(own) if own.entries == known.entries => "has a different last entry".to_owned(),
         Some(own) => format!("has {} entries of {}", own.entries, known.entries),
         None => "is kept by an earlier version".to_owned(),
     };
-    Some(format!("budget book {own}"))
+    Some(format!("budget ledger {own}"))
 }
 
-/// Why a node must not connect whose software cannot hold its book against the one that is known: it may be an older state
-/// with older software, which would spend again what the newer one has spent.
+/// Returns the refusal for a node whose software cannot compare its ledger with the known head. It may run an old copy
+/// of the state and spend the same budget twice.
 pub(super) fn cannot_compare(hello: &Hello, known: Option<BookMark>) -> Option<String> {
     let BookMark { entries, .. } = known.filter(|_| hello.book.is_none())?;
     Some(format!(
-        "this agency's budget book has {entries} entries, and the software of this node ({}, manifest version {}) cannot tell \
-         whether its own is an older copy. Update agency-node to {} with manifest version {SAYS_ITS_BOOK}, or later",
+        "this agency's budget ledger has {entries} entries, and the software of this node ({}, manifest version {}) \
+         cannot tell whether its own is an older copy. Update agency-node to {} with manifest version \
+         {SAYS_ITS_BOOK}, or later",
         hello.software_version,
         hello.manifest_version,
         env!("CARGO_PKG_VERSION")
     ))
 }
 
-/// Tells a node what was heard last of its agency's book; whether its own falls short of that.
+/// Sends a node the last known ledger head, and returns whether its ledger is behind that head.
 pub(super) fn remind(
     agency: &str,
     hello: &Hello,
@@ -165,8 +169,8 @@ pub(super) fn remind(
     if let Some(how) = &shortfall {
         tracing::warn!(
             %agency,
-            "its {how}: an older state of the agency is back, or another one. Its node takes part in nothing until somebody \
-             there has acted"
+            "its {how}: the agency runs an older or different state. Its node joins no job until the agency resolves \
+             this"
         );
     }
     if hello.book.is_some() {

@@ -1,4 +1,4 @@
-//! What nodes are told of their books, and who may connect.
+//! Tests of the ledger heads sent to nodes, and of which nodes may connect.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ fn book(entries: u64) -> BookMark {
     BookMark { entries, mark: [entries as u8; 32] }
 }
 
-/// A session of a process with a book begins; what it is told.
+/// Opens a session with this process and ledger head, and returns the frames sent to it.
 async fn open(hub: &mut Hub, process: u8, book: Option<BookMark>) -> mpsc::Receiver<ToNode> {
     let hello = Hello {
         protocol_version: PROTOCOL_VERSION,
@@ -80,7 +80,7 @@ async fn a_node_is_told_how_far_its_agencys_book_was_also_after_a_restart() {
     let mut first = hub(Store::open(&file).await.unwrap());
     let mut received = open(&mut first, 1, Some(book(5))).await;
     assert_eq!(received.try_recv(), Ok(ToNode::KnownBook(None)));
-    // What counts is what it says once it has looked, and not the hello.
+    // The head that the node reports after its check counts, not the one in its hello.
     let mut received = open(&mut first, 1, Some(book(5))).await;
     assert_eq!(received.try_recv(), Ok(ToNode::KnownBook(None)));
     say(&mut first, 1, 9).await;
@@ -89,9 +89,9 @@ async fn a_node_is_told_how_far_its_agencys_book_was_also_after_a_restart() {
     let mut again = hub(Store::open(&file).await.unwrap());
     let mut received = open(&mut again, 2, Some(book(7))).await;
     assert_eq!(received.try_recv(), Ok(ToNode::KnownBook(Some(book(9)))));
-    // Its agency has decided that a shorter one is right.
+    // The agency has accepted a shorter ledger as correct.
     say(&mut again, 2, 7).await;
-    // A session that does not count says nothing.
+    // Reports from a superseded session are ignored.
     say(&mut again, 1, 20).await;
     let mut received = open(&mut again, 2, Some(book(7))).await;
     assert_eq!(received.try_recv(), Ok(ToNode::KnownBook(Some(book(7)))));
@@ -112,11 +112,11 @@ async fn software_that_says_nothing_of_its_book_connects_only_where_none_is_know
     say(&mut first, 2, 9).await;
     first.note_books().await;
     close(&mut first, 2).await;
-    // An older state is back, with the software of that time.
+    // An older node state was restored, together with the older software.
     let mut again = hub(Store::open(&file).await.unwrap());
     for hub in [&mut first, &mut again] {
         let mut older = open(hub, 3, None).await;
-        let words = "book has 9 entries";
+        let words = "ledger has 9 entries";
         assert!(is_refused(&mut older, SessionRefusalCode::Version, words));
         assert!(!hub.sessions.contains_key("nih"));
     }
@@ -131,30 +131,31 @@ async fn an_older_copy_does_not_take_the_place_of_the_node_that_is_connected() {
     let forked = BookMark { mark: [0; 32], ..book(9) };
     for older in [Some(book(5)), Some(forked), None] {
         let mut copy = open(&mut hub, 2, older).await;
-        assert!(is_replaced(&mut copy, "goes on because this one's budget book"), "{older:?}");
+        assert!(is_replaced(&mut copy, "continues because this one's budget ledger"), "{older:?}");
         assert!(!is_replaced(&mut live, ""), "{older:?}");
     }
-    // One that has all of it is the machine that the agency has moved to.
+    // A node with the complete ledger is taken to be the agency's new machine.
     let mut moved = open(&mut hub, 3, Some(book(9))).await;
     assert!(!is_replaced(&mut moved, "") && is_replaced(&mut live, "started later"));
-    // A copy may also have spent on its own. It hears of the other book first, and if that is a part of its own it comes again.
+    // A copy may also have spent budget itself. It first receives the other ledger's head, and reconnects if its own
+    // ledger contains that head.
     let mut copy = open(&mut hub, 5, Some(book(12))).await;
     assert_eq!(copy.try_recv(), Ok(ToNode::KnownBook(Some(book(9)))));
-    assert!(is_refused(&mut copy, SessionRefusalCode::Busy, "and comes again"));
+    assert!(is_refused(&mut copy, SessionRefusalCode::Busy, "and reconnects"));
     assert!(!is_replaced(&mut moved, "") && hub.sessions["nih"].hello.process == Some([3; 16]));
     let mut again = open(&mut hub, 5, Some(book(12))).await;
     assert!(!is_refused(&mut again, SessionRefusalCode::Busy, ""));
     assert!(is_replaced(&mut moved, "started later"));
-    // Where nobody is connected the node itself has to judge.
+    // If no other node of the agency is connected, the node itself must decide.
     close(&mut hub, 5).await;
     let mut older = open(&mut hub, 4, Some(book(5))).await;
     assert_eq!(older.try_recv(), Ok(ToNode::KnownBook(Some(book(9)))));
-    // It ends the session for that, and `status` does not speak of a connection.
+    // The node therefore ends the session, and `status` does not report it as a connection problem.
     hub.note_books().await;
     close(&mut hub, 4).await;
     let away = hub.store.away().await.unwrap();
-    assert!(away.contains_key("nih") && stays_away(away["nih"]).contains("older one"));
-    // Somebody has acted.
+    assert!(away.contains_key("nih") && stays_away(away["nih"]).contains("out of date"));
+    // The node's operator has resolved the conflict.
     open(&mut hub, 6, Some(book(5))).await;
     say(&mut hub, 6, 6).await;
     close(&mut hub, 6).await;

@@ -11,7 +11,7 @@ use crate::runner::messages::Command;
 pub(in crate::hub) struct SuspectedDeadlock {
     /// The job that would be ended.
     younger: String,
-    /// Each blocked job with the number of the command that has it offered again.
+    /// Each blocked job, with the number of the command that repeats its offer.
     asked: Vec<(String, u64)>,
     since: Instant,
 }
@@ -19,7 +19,7 @@ pub(in crate::hub) struct SuspectedDeadlock {
 impl Hub {
     /// Offers jobs that wait for each other again, and ends the younger one if the nodes answer as before.
     pub(in crate::hub) async fn break_deadlock(&mut self) -> anyhow::Result<()> {
-        // Before the claims are read: they are then no older than the new offers.
+        // Check this before reading the claims, so that they are no older than the new offers.
         let was_offered_again = self.suspected.as_ref().is_some_and(|suspected| {
             suspected.asked.iter().all(|(id, command)| {
                 self.jobs.iter().all(|job| job.id != *id || job.view().handled >= *command)
@@ -46,7 +46,7 @@ impl Hub {
             self.suspected = Some(SuspectedDeadlock { younger, asked, since });
         } else if was_offered_again {
             self.suspected = None;
-            // The other job may belong to a project that this one's submitter does not see, and the record is signed.
+            // The other job may belong to a project that this one's submitter does not see, and the job log is signed.
             let reason = format!(
                 "it gives way to an older job: each held a reservation that the other needs, and the node of {} cannot \
                  release one. Submit it again when the older job has begun, and ask that agency to upgrade its node",

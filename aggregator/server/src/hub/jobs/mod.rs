@@ -1,4 +1,4 @@
-//! The hub's side of the jobs' tasks: starting one, telling it who is there, and what follows when it ends.
+//! The hub's management of job tasks: starting them, attaching sessions, and handling their exit.
 
 mod deadlock;
 mod set_aside;
@@ -21,13 +21,14 @@ use crate::runner::messages::{Command, Context, Exit, Link, Opening, Report, Vie
 pub(super) struct Begun {
     pub(super) id: String,
     pub(super) spec: JobSpec,
-    /// Bytes that it was expected to take, if anybody asked before it began.
+    /// Estimated memory in bytes, if admission needed an estimate.
     pub(super) estimate: Option<u64>,
     /// Unbounded, so that the hub never waits for a job. Frames are limited by session, and ticks to one.
     commands: mpsc::UnboundedSender<Command>,
     view: watch::Receiver<View>,
     task: AbortHandle,
-    /// Commands so far, the opening among them; and which of them were the newest about its turn, and the newest tick.
+    /// Number of commands sent, counting startup as one. The next two fields number the latest scheduling command and
+    /// tick.
     told: u64,
     told_turn: u64,
     told_tick: u64,
@@ -51,11 +52,11 @@ impl Begun {
         if command.is_about_turn() {
             self.told_turn = self.told;
         }
-        // A task that has ended is about to say so.
+        // If the task has ended, its exit is handled shortly.
         let _ = self.commands.send(command);
     }
 
-    /// Lets time pass, unless the task has yet to hear of the last tick.
+    /// Sends a tick, unless the previous one is still unhandled.
     pub(super) fn tick(&mut self, is_open: bool) {
         if self.view().handled >= self.told_tick {
             self.tell(Command::Tick { is_open });
@@ -63,7 +64,7 @@ impl Begun {
         }
     }
 
-    /// Whether a view comes from after the last word about its turn.
+    /// Returns whether `view` reflects the latest scheduling command.
     pub(super) fn is_fresh(&self, view: &View) -> bool {
         view.handled >= self.told_turn
     }
@@ -80,7 +81,7 @@ impl Begun {
 }
 
 impl Hub {
-    /// Gives a job a task, and tells it who is there.
+    /// Spawns a job's task and attaches the sessions of its agencies.
     pub(super) fn start(
         &mut self,
         queued: &Queued,
@@ -107,7 +108,7 @@ impl Hub {
         }
     }
 
-    /// Tells a job of an agency's session, if it has one and is in the job.
+    /// Attaches an agency's session to a job, if the agency is connected and in the job.
     pub(super) fn introduce(&mut self, job: usize, agency: &str) {
         let job = self.jobs.get_mut(job).filter(|job| job.has(agency));
         let (Some(job), Some(session)) = (job, self.sessions.get(agency)) else { return };
@@ -125,7 +126,7 @@ impl Hub {
         self.jobs.iter_mut().filter(|job| job.has(agency)).for_each(|job| job.tell(command()));
     }
 
-    /// Has these jobs ask again whoever was busy.
+    /// Makes the selected jobs repeat their offer to busy agencies.
     pub(super) fn ask_busy(&mut self, is_meant: impl Fn(&Begun) -> bool) {
         let claims = self.claims();
         for job in self.jobs.iter_mut().filter(|job| is_meant(job)) {
@@ -137,7 +138,8 @@ impl Hub {
         }
     }
 
-    /// What each training job holds at its agencies, by its identifier. A job that is set aside keeps what it had.
+    /// Returns each training job's identifier and reservations at its agencies. A job that is set aside keeps its
+    /// reservations.
     fn claims(&self) -> Vec<(String, Arc<Claim>)> {
         let running = self.jobs.iter().filter_map(|job| Some((job.id.clone(), job.view().claim?)));
         let mut claims: Vec<_> = running.collect();
@@ -156,7 +158,7 @@ impl Hub {
         }
     }
 
-    /// A task has ended. A job that is not over is taken up again with a later tick; if the task has failed, after a pause.
+    /// Handles a task's exit. An unfinished job resumes on a later tick, with backoff if the task failed.
     ///
     /// # Errors
     /// If the service is to stop, and the task could not store its last step.
@@ -174,7 +176,7 @@ impl Hub {
         hash.into_iter().for_each(|hash| self.begun.add(hash, &job.id));
         if let (Ok(Exit::Over(heard)), Some(hash)) = (&exit, hash) {
             self.unended.remove(&job.id);
-            // Who came while it was ending.
+            // Notify agencies that connected while the job was ending.
             for agency in &job.spec.agencies {
                 if self.sessions.get(agency).is_some_and(|session| !heard.contains(&session.id)) {
                     self.send_end(agency, hash);
@@ -191,13 +193,13 @@ impl Hub {
                 return Err(error);
             }
             Err(error) => self.set_aside(&job.id, Some(&job.spec), &error),
-            // It has failed before it had a runner to count that.
+            // The job failed before it had a runner to update the metrics.
             Ok(Exit::Over(_)) if hash.is_none() && !job.spec.is_question() => {
                 self.metrics.job_over(false);
             }
             Ok(_) => {}
         }
-        // Agencies that were busy with it are free, unless it has only failed.
+        // The job's agencies are free again, unless the task failed and will be retried.
         self.ask_busy(|other| !has_failed && other.shares_with(&job));
         self.schedule();
         Ok(())

@@ -1,5 +1,5 @@
-//! Jobs without a task: one whose task has failed or cannot start shows the cause and is tried again, while all others go on.
-//! Its end reaches the nodes all the same.
+//! Fault isolation for jobs. A job whose task fails or cannot start is set aside: it reports the cause and is retried
+//! with backoff while other jobs continue. Nodes are still notified if it ends.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -21,10 +21,11 @@ const FIRST_PAUSE: Duration = Duration::from_secs(2);
 /// The longest pause: an object that is put back is found within this time.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// The same for a job whose task had been running. Starting it again ends its agencies' sessions, which disturbs other jobs.
+/// Maximum pause for a job whose task was running. Restarting it closes its agencies' sessions, which disturbs other
+/// jobs.
 const MAX_PAUSE_AFTER_RUNNING: Duration = Duration::from_secs(600);
 
-/// By the job's identifier. An entry stays until its job is over, so that the pause grows.
+/// Failed jobs by identifier. An entry stays until its job ends, so that the backoff grows.
 pub(in crate::hub) type SetAside = HashMap<String, FailedJob>;
 
 /// A job whose task has failed.
@@ -33,12 +34,12 @@ pub(in crate::hub) struct FailedJob {
     pub(in crate::hub) retry_at: Instant,
     /// The cause, until the store has it.
     unwritten: Option<(PauseReason, String)>,
-    /// What it may hold at its agencies, if it trains and has begun.
+    /// The reservations that a started training job may hold at its agencies.
     pub(super) claim: Option<Arc<Claim>>,
 }
 
 impl Hub {
-    /// Takes a job out for a while after an error that is its own, or that its task could not wait for.
+    /// Suspends a job after an error that affects only this job, or that its task could not wait out.
     pub(in crate::hub) fn set_aside(
         &mut self,
         id: &str,
@@ -58,7 +59,7 @@ impl Hub {
         let before = self.set_aside.get(id);
         let pause = before.map_or(FIRST_PAUSE, |before| (before.pause * 2).min(longest));
         if before.is_none() || self.outage.next(Instant::now()).is_some() {
-            tracing::error!(job = %id, "the job waits and is tried again, and others go on: {error:#}");
+            tracing::error!(job = %id, "the job will be retried while other jobs continue: {error:#}");
         }
         self.metrics.job_paused(id, Some(&reason));
         let claim =
@@ -94,7 +95,7 @@ impl Hub {
         self.set_aside.get(id).is_some_and(|failed| Instant::now() < failed.retry_at)
     }
 
-    /// Writes down why these jobs stand still, where that is news. None of them has a task.
+    /// Stores the new failure causes of these jobs, none of which has a task.
     pub(in crate::hub) async fn show_causes(&mut self, jobs: &[Queued]) -> anyhow::Result<()> {
         for job in jobs {
             let unwritten = self.set_aside.get(&job.id).and_then(|failed| failed.unwritten.clone());
@@ -122,7 +123,7 @@ impl Hub {
                 Commit { progress: Some(serde_json::to_string(&progress)?), ..Commit::default() }
             };
             if let Err(error) = self.writer_of(&job.id).try_commit(&job.id, commit).await {
-                tracing::debug!(job = %job.id, %error, "why it stands still is not written yet");
+                tracing::debug!(job = %job.id, %error, "cannot store the job's failure cause yet");
             } else if let Some(failed) = self.set_aside.get_mut(&job.id) {
                 failed.unwritten = None;
             }
@@ -159,7 +160,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Tells an agency that a job is over, at a later tick if its queue is full. A node without a session hears it when it
+    /// Notifies an agency of a job's end, on a later tick if its queue is full. A disconnected node is notified when it
     /// connects.
     pub(super) fn send_end(&mut self, agency: &str, hash: [u8; 32]) {
         let Some(session) = self.sessions.get(agency) else { return };
@@ -180,20 +181,20 @@ pub(in crate::hub) fn is_store_unavailable(error: &anyhow::Error) -> bool {
 /// The typed reason and the sentence for a job's status. Every member may read that, so it names no path and no server.
 fn cause(id: &str, error: &anyhow::Error) -> (PauseReason, String) {
     if is_store_unavailable(error) {
-        let text = "the aggregator cannot read the job's state now; it goes on by itself";
+        let text = "the aggregator cannot read the job's state now; the job resumes automatically";
         return (PauseReason::StoreUnavailable, text.to_owned());
     }
     let text = match error.downcast_ref() {
         Some(StoreError::BadObject { object, fault }) => {
             let name = object.rsplit('/').next().unwrap_or_default();
             format!(
-                "the object {name} of a model that it needs {fault}. It goes on when an operator has put the object back; \
-                 `aggregator job cancel {id}` ends it"
+                "the object {name} of a model that it needs {fault}. The job resumes when an operator has restored \
+                 the object; `aggregator job cancel {id}` ends it"
             )
         }
         Some(_) => format!(
-            "its stored state cannot be read, and the aggregator's log says why. It goes on when an operator has repaired \
-             that; `aggregator job cancel {id}` ends it"
+            "its stored state cannot be read, and the aggregator's log says why. The job resumes when an operator \
+             has repaired that; `aggregator job cancel {id}` ends it"
         ),
         None => format!("{error:#}"),
     };

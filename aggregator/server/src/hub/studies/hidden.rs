@@ -12,7 +12,7 @@ use super::KnownStudy;
 /// Seconds after which the projects' members are read again. New and closed projects are noticed at once, by their charters.
 const REFRESH_SECONDS: u64 = 10;
 
-/// What projects hide from the requesters of open studies.
+/// The datasets that projects hide from the requesters of open studies.
 #[derive(Debug, Default)]
 pub(super) struct HiddenFromRequesters {
     by_requester: BTreeMap<String, HiddenDatasets>,

@@ -1,8 +1,7 @@
-//! Studies at the agencies: each is offered to those that it concerns, at the beginning of a session and as soon as
-//! somebody asks for access; what they say to it is written down.
+//! Offers studies to the agencies concerned, when a session opens or a study is requested, and stores their answers.
 //!
-//! No round waits for it: with one tick go few frames and few writes. Before a job go the project and the study that
-//! it names: a project's charters are studies here, and its other studies wait until an agency has joined.
+//! Each tick sends and writes little, so that rounds are not delayed. A job's project and study are offered before the
+//! job. Project charters are handled as studies, and a project's other studies are held until the agency has joined.
 
 mod hidden;
 mod requesters;
@@ -24,49 +23,49 @@ use super::ended_studies::Heard;
 use super::joined::Joined;
 use super::{Hub, Session};
 
-/// Studies go to a node while fewer frames than this wait for it: the room in its queue is for jobs.
+/// Studies are sent only while a node's queue is shorter than this, which leaves the rest for jobs.
 const QUEUED: usize = 16;
 
-/// Answers that are written down with one tick: rounds wait for the disk meanwhile.
+/// Maximum answers stored per tick, because rounds wait for the disk meanwhile.
 const AT_ONCE: usize = 8;
 
-/// Answers of one agency that count in an hour, besides one to each study: a node that says something else without end
-/// fills no record and keeps no disk busy.
+/// Maximum answer changes per agency and hour, beyond one per study. This keeps a faulty node from flooding the audit
+/// log and disk.
 const CHANGES: usize = 1000;
 
 /// Seconds.
 const HOUR: i64 = 3600;
 
-/// The studies that are open, and how far agencies have heard of them.
+/// The open studies and their delivery state at each agency.
 #[derive(Debug, Default)]
 pub(super) struct KnownStudies {
-    /// In the order in which they came.
+    /// All studies, in request order.
     pub(super) all: Vec<KnownStudy>,
-    /// Their places, by hash.
+    /// Indices into `all`, by study hash.
     places: HashMap<[u8; 32], usize>,
-    /// What [`study_changes`](tributary_store::Store::study_changes) said when the store was looked into.
+    /// The value of [`study_changes`](tributary_store::Store::study_changes) at the last read.
     stored: (u64, u64),
-    /// How far each agency is in its newest session.
+    /// Each agency's delivery state in its newest session.
     heard: HashMap<String, InSession>,
-    /// Places of studies with the agencies whose answers are not written down.
+    /// Study index and agency of each answer that is not stored yet.
     unwritten: VecDeque<(usize, String)>,
-    /// How many answers have counted of each agency, and in which hour.
+    /// Each agency's current hour and number of answers in it, for rate limiting.
     counted: HashMap<String, (i64, usize)>,
     hidden: HiddenFromRequesters,
-    /// When the descriptions of people were read last, Unix seconds.
+    /// When the requesters' details were last read, in Unix seconds.
     requesters_read: i64,
 }
 
-/// What an agency has heard and said in one session.
+/// The delivery state of studies in one session.
 #[derive(Debug, Default)]
 struct InSession {
     /// The session's number.
     id: u64,
-    /// How many of the studies it has heard of, if they concern it and are not held.
+    /// Index of the next study to consider. Earlier ones were sent, are held, or do not concern the agency.
     next: usize,
-    /// Places of those that wait for it to join their project, or while a project hides its dataset.
+    /// Indices of studies held until the agency joins their project, or while a project hides its dataset.
     held: BTreeSet<usize>,
-    /// Places of those that it has had with other details of their requester.
+    /// Indices of studies that were sent with outdated requester details.
     outdated: BTreeSet<usize>,
     joined: Joined,
 }
@@ -79,13 +78,13 @@ pub(super) struct KnownStudy {
     /// When it was requested, Unix seconds.
     at: i64,
     pub(super) offer: StudyOffer,
-    /// What each agency said last.
+    /// Each agency's latest answer.
     pub(super) said: HashMap<String, StoredAnswer>,
     pub(super) heard: Heard,
 }
 
 impl KnownStudies {
-    /// Takes an answer that the store has, unless this process has heard a newer one.
+    /// Adopts a stored answer, unless this process has a newer one.
     pub(super) fn read_again(&mut self, study: &[u8; 32], answer: StoredAnswer) {
         let place = self.places.get(study).copied();
         let place =
@@ -95,12 +94,12 @@ impl KnownStudies {
         }
     }
 
-    /// Whether an agency has said in this session that it is in a project with a dataset.
+    /// Returns whether an agency has confirmed in this session that it is in a project with a dataset.
     pub(super) fn has_joined(&self, agency: &str, session: u64, with: (&str, &str)) -> bool {
         self.heard.get(agency).is_some_and(|own| own.id == session && own.joined.has(with))
     }
 
-    /// The offers of the project and of the study that a job names, as far as they are for an agency.
+    /// Returns the offers of a job's project and study that apply to an agency.
     pub(super) fn offers_for(&self, spec: &JobSpec, agency: &str) -> Vec<ToNode> {
         let charter = spec.project.as_deref().and_then(|project| {
             let is_it = |study: &Study| {
@@ -113,7 +112,7 @@ impl KnownStudies {
             hex::decode_to_slice(study, &mut hash).ok()?;
             self.all.get(*self.places.get(&hash)?)
         });
-        // By its last word: a job that has begun is offered at once in a new session.
+        // Use the last known answer, because a running job is offered as soon as a session opens.
         let said = charter.and_then(|charter| charter.said.get(agency));
         let is_in = said.is_some_and(|said| said.answer == StudyAnswer::Approved.as_str());
         let study = study.filter(|study| is_in || study.needs(agency).is_none());
@@ -123,12 +122,12 @@ impl KnownStudies {
 }
 
 impl KnownStudy {
-    /// Whether it goes to an agency.
+    /// Returns whether the study should be offered to an agency.
     fn concerns(&self, agency: &str, hello: &Hello) -> bool {
         self.is_for(agency, hello) && self.can_be_read(hello)
     }
 
-    /// Whether an agency's software can read it: older software refuses what it does not know.
+    /// Returns whether the node's software can parse the study. Older software rejects unknown fields.
     fn can_be_read(&self, hello: &Hello) -> bool {
         let least = match self.study.columns.is_empty() {
             _ if self.study.project.is_some() => Version::TWELVE,
@@ -138,8 +137,8 @@ impl KnownStudy {
         hello.manifest_version >= least.number()
     }
 
-    /// Writes down that an agency would be asked if its software could read a study that names its columns or a project;
-    /// whether that is news. Of studies that it does not know at all it was never said.
+    /// Marks an agency whose software is too old for a study with columns or a project, and returns whether the mark is
+    /// new. Other studies never get this mark.
     fn is_outdated(&mut self, agency: &str, hello: &Hello) -> bool {
         let is_plain = self.study.columns.is_empty() && self.study.project.is_none();
         if is_plain || self.can_be_read(hello) || !self.is_for(agency, hello) {
@@ -168,14 +167,14 @@ impl KnownStudy {
         agencies.is_empty() || agencies.iter().any(|named| named == agency)
     }
 
-    /// Whether an agency has had it.
+    /// Returns whether the agency has received the study.
     pub(super) fn is_known_to(&self, agency: &str) -> bool {
         self.said.get(agency).is_some_and(|said| said.answer != OUTDATED)
             || self.heard.asked.contains(agency)
     }
 
-    /// The project and the dataset with which an agency has to join before it gets this. What it has had it gets again,
-    /// also after it has left: it has to take its approval back.
+    /// Returns the project and dataset that an agency must join to receive this study. An agency that already has the
+    /// study receives it again even after leaving, so that it can withdraw its approval.
     fn needs(&self, agency: &str) -> Option<(&str, &str)> {
         let project = self.study.project.as_deref().filter(|_| !self.study.charter)?;
         (!self.is_known_to(agency)).then_some((project, self.study.dataset.as_str()))
@@ -186,7 +185,7 @@ impl KnownStudy {
         self.needs(agency).is_some_and(|with| !joined.has(with)) || hidden.holds(self, agency)
     }
 
-    /// Sends it; false if there is no room now.
+    /// Sends the offer. Returns false if the session's queue is too full.
     fn send(&mut self, agency: &str, session: &Session) -> bool {
         let is_sent = has_room(session)
             && session.frames.try_send(ToNode::StudyOffer(self.offer.clone())).is_ok();
@@ -204,27 +203,26 @@ pub(super) fn has_room(session: &Session) -> bool {
 }
 
 impl Hub {
-    /// Lets agencies hear of studies, and writes down what they have said. What cannot be stored now is tried again with
-    /// the next tick.
+    /// Offers studies to agencies and stores their answers. Failed writes are retried on the next tick.
     pub(super) async fn offer_studies(&mut self) {
         if let Err(error) = self.read_studies().await {
-            tracing::debug!(%error, "studies are not read yet");
+            tracing::debug!(%error, "cannot read the studies yet");
         }
         if let Err(error) = self.studies.refresh_requesters(&self.store).await {
-            tracing::debug!(%error, "the requesters of studies are not read yet");
+            tracing::debug!(%error, "cannot read the requesters of studies yet");
         }
         let KnownStudies { all, stored, hidden, .. } = &mut self.studies;
         if let Err(error) = hidden.refresh(&self.store, all, *stored).await {
-            tracing::debug!(%error, "hidden datasets are not read yet");
+            tracing::debug!(%error, "cannot read the hidden datasets yet");
         }
         self.send_studies();
         self.send_ends();
         if let Err(error) = self.write_answers().await {
-            tracing::debug!(%error, "answers to studies are not written down yet");
+            tracing::debug!(%error, "cannot store answers to studies yet");
         }
     }
 
-    /// Takes up studies that were requested or have ended since the last look, also by a command beside the service.
+    /// Loads studies that were requested or ended since the last read, including by commands in other processes.
     async fn read_studies(&mut self) -> Result<(), StoreError> {
         let stored = self.store.study_changes().await?;
         if stored == self.studies.stored {
@@ -276,7 +274,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Sends what agencies have yet to hear of in their sessions.
+    /// Sends each agency the studies that it has not received in its current session.
     pub(super) fn send_studies(&mut self) {
         let today = utc_day(unix_now());
         let KnownStudies { all, heard, unwritten, hidden, .. } = &mut self.studies;
@@ -314,8 +312,8 @@ impl Hub {
         }
     }
 
-    /// Takes an agency's answer to a study, if it was offered in this session. That its dataset is gone an agency says
-    /// unasked.
+    /// Accepts an agency's answer to a study offered in this session. An agency may report a removed dataset without an
+    /// offer.
     pub(super) fn take_study_reply(&mut self, agency: &str, reply: &StudyReply) {
         let Some(session) = self.sessions.get(agency) else { return };
         let KnownStudies { all, places, heard, unwritten, counted, .. } = &mut self.studies;
@@ -323,7 +321,7 @@ impl Hub {
         let most = all.len() + CHANGES;
         let place = places.get(&reply.study).copied();
         let known = place.and_then(|place| Some((place, all.get_mut(place)?)));
-        // What it said before the end stays to be seen.
+        // Keep the last answer from before the study ended.
         if known.as_ref().is_some_and(|(_, known)| known.heard.ended.is_some()) {
             return;
         }
@@ -335,7 +333,7 @@ impl Hub {
             was_offered || (is_gone && known.said.contains_key(agency))
         });
         let Some((place, known)) = known else {
-            tracing::warn!(%agency, ?reply, "an answer to a study that was not offered is not taken");
+            tracing::warn!(%agency, ?reply, "ignored an answer to a study that was not offered");
             return;
         };
         own.joined.hear(&known.study, reply);
@@ -351,7 +349,7 @@ impl Hub {
             (&said.answer, said.until, &said.message)
                 == (&answer.answer, answer.until, &answer.message)
         };
-        // Each session begins with all answers.
+        // Nodes repeat all answers at the start of each session.
         if known.said.get(agency).is_some_and(same) {
             return;
         }
@@ -362,7 +360,7 @@ impl Hub {
         *count += 1;
         if *count > most {
             if *count == most + 1 {
-                tracing::warn!(%agency, "it answers studies otherwise without end: nothing more is taken this hour");
+                tracing::warn!(%agency, "the agency changes its answers to studies too often; further answers are ignored this hour");
             }
             return;
         }
@@ -386,7 +384,7 @@ impl Hub {
         Ok(())
     }
 
-    /// The aggregator's own record has what people have decided, and not what follows by itself.
+    /// Appends approvals and refusals to the audit log. Automatic answers are not logged.
     async fn note_decision(
         &self,
         study: &[u8; 32],
@@ -398,7 +396,7 @@ impl Hub {
         };
         let (study, agency, answer) =
             (hex::encode(study), answer.agency.clone(), decision.as_str());
-        tracing::info!(%study, %agency, %answer, "an agency has decided about access");
+        tracing::info!(%study, %agency, %answer, "an agency has decided on a study");
         let act = Act::AccessDecided { study, agency, answer };
         Actor::new(self.identity.clone(), SERVICE).note(&self.store, act).await
     }

@@ -1,4 +1,4 @@
-//! A node as a channel: which studies it hears of, and which of its answers count.
+//! Tests of study offers and answers, with a channel in place of a node.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ async fn open(hub: &mut Hub, id: u64, manifest_version: u32) -> mpsc::Receiver<T
     open_with(hub, id, manifest_version, "flights").await
 }
 
-/// The same with this dataset.
+/// Opens a session of `nih` with this dataset.
 async fn open_with(
     hub: &mut Hub,
     id: u64,
@@ -124,7 +124,7 @@ async fn whom_a_study_concerns_hears_of_it_at_once_and_in_every_session() {
     let mut again = titles(&hub, &mut received);
     again.sort();
     assert_eq!(again, ["all", "nih"]);
-    // Software that knows no studies would break the session off.
+    // A node that does not support studies would abort the session.
     let mut received = open(&mut hub, 3, Version::WITH_STUDY.number() - 1).await;
     assert!(titles(&hub, &mut received).is_empty());
 }
@@ -205,7 +205,7 @@ async fn an_agency_that_changes_its_mind_without_end_is_heard_so_often_an_hour()
     assert_eq!(hub.studies.unwritten.len(), 1);
 }
 
-/// It would refuse what it does not know, and nobody would hear why.
+/// Older software would reject the unknown fields without a visible reason.
 #[tokio::test]
 async fn a_study_that_names_columns_goes_to_software_that_can_read_it() {
     let (_dir, mut hub) = hub().await;
@@ -224,7 +224,7 @@ async fn a_study_that_names_columns_goes_to_software_that_can_read_it() {
     assert_eq!(answers(&hub, hash).await, ["waits"]);
 }
 
-/// Why each study is over that a node is told of.
+/// Returns the end reason of each study that the node was notified of.
 fn ends(received: &mut mpsc::Receiver<ToNode>) -> Vec<String> {
     let frames = std::iter::from_fn(|| received.try_recv().ok());
     let end = |frame| match frame {
@@ -259,12 +259,12 @@ async fn who_knows_a_study_hears_once_a_session_that_its_requester_is_gone_and_n
     let over = tributary_store::Commit { state: over, ..Default::default() };
     hub.store.commit("toy-1", &over).await.unwrap();
     hub.check_queue().await.unwrap();
-    let gone = "researcher/ada, who had asked for it, has no access any more";
+    let gone = "researcher/ada, who requested it, no longer has access";
     for expected in [&[gone][..], &[]] {
         hub.offer_studies().await;
         assert_eq!(ends(&mut received), expected);
     }
-    // What the agency had said stays to be seen, and the node says it otherwise now.
+    // The agency's earlier answer stays visible, although the node now answers differently.
     say(&mut hub, 1, asked, StudyAnswer::Refused).await;
     assert_eq!(answers(&hub, asked).await, ["approved"]);
     let mut received = open(&mut hub, 2, MANIFEST_VERSION).await;

@@ -1,4 +1,4 @@
-//! A question beside a job that trains. Agencies are channels: what they say is said by the test.
+//! Tests of queries that run alongside a training job. Agencies are channels that the test drives.
 
 use tributary_job::catalogue::{Study, card_digest, study_digest};
 use tributary_job::manifest::MANIFEST_VERSION;
@@ -65,7 +65,7 @@ fn key(agency: usize) -> Identity {
     Identity::from_seed(&[agency as u8 + 1; 32]).unwrap()
 }
 
-/// What an agency is told about a job, by its hash.
+/// A frame that an agency received, with the job's hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Told {
     Offer([u8; 32]),
@@ -81,7 +81,7 @@ struct Scene {
 }
 
 impl Scene {
-    /// All agencies are there. The job that trains is offered, and so is the question after it.
+    /// Connects all agencies, and offers a training job and then a query.
     async fn begun() -> (Self, [u8; 32], [u8; 32]) {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
@@ -112,7 +112,7 @@ impl Scene {
         (new, long, short)
     }
 
-    /// Nothing trains. All agencies but the last have accepted a question, and the next one is submitted.
+    /// Sets up a query that all agencies but the last have accepted, and submits a second one. No job trains.
     async fn asked_twice() -> (Self, [u8; 32]) {
         let (mut new, long, first) = Self::begun().await;
         new.cancel("long").await;
@@ -124,7 +124,7 @@ impl Scene {
         (new, first)
     }
 
-    /// The last agency's data steward has yet to decide about the first question, and the next one is offered.
+    /// The last agency's data steward has yet to decide about the first query, and the next one is offered.
     async fn waiting() -> (Self, [u8; 32], [u8; 32]) {
         let (mut new, first) = Self::asked_twice().await;
         new.refuse(AGENCIES.len() - 1, first, RefusalCode::NotApproved).await;
@@ -156,7 +156,7 @@ impl Scene {
         }
     }
 
-    /// Somebody cancels a job, and the service notices.
+    /// Cancels a job and lets the hub detect it.
     async fn cancel(&mut self, job: &str) {
         let state = Some((JobState::Failed, "cancelled by ada".to_owned()));
         self.hub.store.commit(job, &Commit { state, ..Commit::default() }).await.unwrap();
@@ -190,7 +190,7 @@ impl Scene {
         self.settle().await;
     }
 
-    /// What all agencies were told since the last look, the same for each.
+    /// Returns the frames received since the last call, which must be the same for all agencies.
     fn told(&mut self) -> Vec<Told> {
         let read = |received: &mut mpsc::Receiver<ToNode>| {
             let frames = std::iter::from_fn(|| received.try_recv().ok());
@@ -223,8 +223,7 @@ impl Scene {
         self.settle().await;
     }
 
-    /// An agency accepts a job and says that it takes part with this version of its dataset and this card, signed with
-    /// the key of `signer`.
+    /// Accepts a job with a source statement for this dataset version and card, signed by `signer`.
     async fn accept_with(
         &mut self,
         agency: usize,
@@ -248,7 +247,7 @@ impl Scene {
         self.reply(agency, JobReply { job, answer: JobAnswer::Accepted, source }).await;
     }
 
-    /// Agencies of which the store has something, in order.
+    /// Returns the agencies with a stored source statement, in order.
     async fn sources(&self, job: &str) -> Vec<String> {
         let sources = self.hub.store.sources(job).await.unwrap();
         sources.into_iter().map(|source| source.agency).collect()
@@ -294,7 +293,7 @@ async fn what_agencies_say_with_their_acceptance_is_stored_before_the_first_roun
     scene.cancel("short").await;
     scene.told();
     for agency in 0..AGENCIES.len() - 1 {
-        // The third has no key but that of the first, and counts all the same.
+        // The third agency signs with the first one's key, but its acceptance still counts.
         let signer = if agency == 2 { 0 } else { agency };
         scene.accept_with(agency, long, ("1", None), signer).await;
     }
@@ -431,7 +430,7 @@ async fn whoever_was_busy_with_a_question_is_asked_about_the_others_when_it_is_o
     assert_eq!(scene.told(), [Told::End(next), Told::Offer(first)]);
 }
 
-/// It has a session, and does not say when it is free.
+/// A busy node stays connected and does not report when it is free.
 #[tokio::test]
 async fn whoever_was_busy_is_asked_about_a_job_that_trains_again_without_a_new_session() {
     let (mut scene, long, short) = Scene::begun().await;
@@ -461,7 +460,7 @@ async fn a_restart_ends_the_question_and_not_the_training() {
     let (state, reason) = scene.state("short").await;
     assert!(state == JobState::Failed && reason.contains("ask again"), "{state} {reason}");
     assert_eq!(scene.state("long").await.0, JobState::Training);
-    // Whoever was in the question hears that it is over.
+    // The query's agencies are notified that it has ended.
     scene.connect(&[short]).await;
     assert_eq!(scene.told(), [Told::End(short), Told::Offer(long)]);
 }
@@ -482,7 +481,7 @@ async fn questions_that_wait_for_a_steward_go_on_after_a_restart() {
     assert_eq!(scene.state("next").await.0, JobState::Training);
 }
 
-/// Agencies are busy for any more.
+/// Agencies refuse further queries as busy.
 #[tokio::test]
 async fn no_more_questions_wait_after_a_restart_than_before() {
     let (mut scene, _, mut newest) = Scene::waiting().await;
@@ -504,7 +503,7 @@ async fn no_more_questions_wait_after_a_restart_than_before() {
     assert_eq!(scene.hub.jobs.len(), MAX_WAITING_QUESTIONS + 1);
 }
 
-/// Else it refuses the job, which ends it for everybody.
+/// Otherwise the agency refuses the job, which ends it for all agencies.
 #[tokio::test]
 async fn an_agency_hears_of_a_study_before_the_job_that_names_it() {
     let (mut scene, ..) = Scene::begun().await;
@@ -520,7 +519,7 @@ async fn an_agency_hears_of_a_study_before_the_job_that_names_it() {
     let job = format!("study = \"{}\"{QUESTION}", hex::encode(hash));
     scene.hub.store.submit("next", "query-toy", &job, "local", 3, None).await.unwrap();
     scene.tick().await;
-    // Also whoever was away when somebody asked for access.
+    // This includes agencies that were offline when access was requested.
     for is_back in [false, true] {
         if is_back {
             scene.connect(&[]).await;

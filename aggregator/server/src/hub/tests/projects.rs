@@ -1,4 +1,4 @@
-//! What an agency hears of a project before it has joined, and after it has left.
+//! Tests of the offers that an agency receives before joining a project and after leaving it.
 
 use tributary_job::JobSpec;
 use tributary_wire::control::ProjectChange;
@@ -81,7 +81,7 @@ async fn an_agency_gets_studies_and_jobs_of_a_project_only_while_it_is_in() {
     scene.say(LAST, first, StudyAnswer::Approved).await;
     scene.cancel("next").await;
 
-    // It leaves while the aggregator does not hear it.
+    // The agency leaves the project while it is disconnected from the aggregator.
     scene.hub = hub(store.clone(), &scene.identity);
     scene.request("second").await;
     scene.connect(&[]).await;

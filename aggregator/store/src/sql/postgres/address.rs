@@ -1,4 +1,4 @@
-//! Where a database is, and how the way to it is protected. Errors repeat nothing of an address: it may hold a password.
+//! PostgreSQL addresses and TLS settings. Errors never quote an address, because it may contain a password.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use tributary_daemon::machine::is_this_machine;
 use tributary_daemon::tls_trust::system_authorities_pem;
 use url::Url;
 
-/// How each store's connections are named at the server, before a number of its own.
+/// The prefix of the connections' `application_name`. Each store appends its own identifier.
 pub(crate) const APPLICATION: &str = "tributary-aggregator";
 
 const FORM: &str =
@@ -33,15 +33,15 @@ pub struct Server {
 }
 
 impl Server {
-    /// From `postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE`.
+    /// Parses `postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE`.
     ///
     /// # Errors
-    /// What is wrong, in words.
+    /// With a message if the address is invalid.
     pub fn parse(address: &str) -> Result<Self, String> {
         let urls = one_url_per_host(address).ok_or(FORM)?;
         let url = urls.first().ok_or(FORM)?;
         if url.password().is_some() || url.query_pairs().any(|(key, _)| key == "password") {
-            return Err("no password here, where backups and people see it: password_file names a file with it".into());
+            return Err("no password is allowed here, where backups and users would see it: put it in the file that password_file names".into());
         }
         let host = |url: &Url| {
             let name = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
@@ -64,10 +64,10 @@ impl Server {
                 }
                 "user" => server.user = value.into_owned(),
                 "sslmode" if value == "verify-full" => server.always_verified = true,
-                "sslmode" => return Err("sslmode is verify-full, or left out: only a server on this machine is reached without it".into()),
+                "sslmode" => return Err("sslmode must be verify-full, or left out: only a server on this machine is reached without it".into()),
                 "sslrootcert" | "sslcert" | "sslkey" => return Err("`ca`, `client_cert` and `client_key` under [store] name the files for TLS".into()),
                 "target_session_attrs" if value == "read-write" || value == "primary" => {}
-                "target_session_attrs" => return Err("target_session_attrs is read-write, or left out: the aggregator always needs the primary".into()),
+                "target_session_attrs" => return Err("target_session_attrs must be read-write, or left out: the aggregator always needs the primary".into()),
                 _ => return Err(format!("{FORM}; user, sslmode and target_session_attrs are the other parameters")),
             }
         }
@@ -81,20 +81,20 @@ impl Server {
         Ok(server)
     }
 
-    /// With a file that holds the user's password.
+    /// Sets the file that holds the user's password.
     #[must_use]
     pub fn with_password_file(self, file: PathBuf) -> Self {
         Self { password_file: Some(file), ..self }
     }
 
-    /// With a file of the authority that made the server's certificate, PEM, in place of the system's authorities;
-    /// public ones are known. The certificate is then checked on this machine, too.
+    /// Sets a PEM file with the server's certificate authority, in place of the system's; public authorities stay
+    /// trusted. A local server's certificate is then verified too.
     #[must_use]
     pub fn with_authority(self, file: PathBuf) -> Self {
         Self { authority: Some(file), always_verified: true, ..self }
     }
 
-    /// With this client's certificate and key, PEM. TLS is then used on this machine, too.
+    /// Sets the client's PEM certificate and key. Local connections then use TLS too.
     #[must_use]
     pub fn with_client_certificate(self, certificate: PathBuf, key: PathBuf) -> Self {
         Self { client_certificate: Some([certificate, key]), always_verified: true, ..self }
@@ -117,7 +117,7 @@ impl Server {
             .application_name(application)
             .extra_float_digits(None)
             .disable_statement_logging();
-        // sqlx reads these files for each connection, but would not say which one it misses.
+        // sqlx reads these files for each connection, but its errors do not name the missing file.
         if let Some([certificate, key]) = &self.client_certificate {
             tributary_files::read_text(certificate)?;
             tributary_files::read_secret(key)?;
@@ -146,7 +146,7 @@ impl Server {
     }
 }
 
-/// libpq's list of hosts is no valid authority of a URL.
+/// Splits an address into one URL per host, because libpq's host list is not a valid URL authority.
 fn one_url_per_host(address: &str) -> Option<Vec<Url>> {
     let (scheme, rest) = address.split_once("://")?;
     let (authority, tail) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));

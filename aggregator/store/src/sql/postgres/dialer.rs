@@ -13,10 +13,10 @@ use super::{APPLICATION, CONNECT, Server, errors};
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 
-/// For each of several hosts, so that a silent one leaves time for the next within [`CONNECT`].
+/// Connection timeout per host, so that an unresponsive one leaves time for the next within [`CONNECT`].
 const CONNECT_TO_CANDIDATE: Duration = Duration::from_secs(4);
 
-/// Makes connections outside the pool, which would keep trying and then not say what is wrong.
+/// Connects outside the pool, which would keep retrying and not report the cause.
 pub(super) struct Dialer {
     server: Server,
     /// The name of this store's connections at the server.

@@ -1,4 +1,4 @@
-//! What an error of a server, or of the way to it, is about.
+//! Classifies PostgreSQL and network errors.
 
 use std::io;
 
@@ -7,7 +7,8 @@ use tributary_daemon::tls_trust;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 
-/// With the database's name and the cause. A server's details, which may repeat a value, are left out.
+/// Converts an error, adding the database's name and the cause. The server's detail text is omitted, because it may
+/// quote a value.
 pub(super) fn named(database: &str, error: sqlx::Error) -> StoreError {
     if let Some(said) = error.as_database_error()
         && said.code().is_some_and(|code| code == "23505")
@@ -42,7 +43,7 @@ pub(super) fn classify(error: &sqlx::Error) -> (FailureCause, String) {
     }
 }
 
-/// A server that has not answered in time.
+/// Returns the error for a server timeout.
 pub(super) fn silent() -> sqlx::Error {
     sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, silent_words()))
 }
@@ -51,14 +52,14 @@ fn silent_words() -> &'static str {
     "the server does not answer"
 }
 
-/// By appendix A of PostgreSQL's manual.
+/// Classifies an SQLSTATE code, following appendix A of the PostgreSQL manual.
 fn cause(code: &str) -> FailureCause {
     match (code, code.get(..2).unwrap_or_default()) {
         ("53100", _) => FailureCause::Full,
         ("25006", _) => FailureCause::ReadOnly,
         // Cancelled, a deadlock, a lock that is held, no memory or connection left.
         ("57014", _) | (_, "40" | "53" | "55") => FailureCause::Busy,
-        // This process was silent for too long; the connection; the server stops or starts.
+        // A transaction timeout, a connection failure, or a server that is stopping or starting.
         ("25P03" | "25P04", _) | (_, "08" | "57") => FailureCause::Away,
         // Rights, the password, no such database or schema.
         ("42501", _) | (_, "28" | "3D" | "3F") => FailureCause::Refused,

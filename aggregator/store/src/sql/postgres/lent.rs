@@ -1,7 +1,7 @@
-//! A connection that is out of the pool, and goes back only with nothing open on it.
+//! A cancellation-safe connection that returns to the pool only without an open transaction or statement.
 //!
-//! sqlx's own transaction stays open, with its locks, if whoever begins it stops waiting: as the handler of a request
-//! does whose client has gone.
+//! sqlx's own transaction stays open, with its locks, if the future that begins it is dropped. That happens to a
+//! request handler whose client disconnects.
 
 use std::sync::Arc;
 
@@ -19,18 +19,18 @@ use crate::sql::{Answer, Row, Statement, Value};
 
 /// A connection, with its transaction if one was begun.
 pub(crate) struct Lent {
-    /// `None` while an answer is due, and for good if none came.
+    /// `None` while a response is pending, and permanently if none arrived.
     connection: Option<PoolConnection<Postgres>>,
     in_transaction: bool,
-    /// This process' turn at the write lock.
+    /// The guard that allows this connection to request the write lock.
     turn: Option<OwnedMutexGuard<()>>,
     name: Arc<str>,
 }
 
-/// Closes a connection that is dropped while an answer is due: the server takes back what is open.
+/// Closes a connection that is dropped while a response is pending, so that the server rolls back.
 struct Busy(Option<PoolConnection<Postgres>>);
 
-/// What is sent.
+/// A request to the server.
 enum Request {
     /// Several statements without values.
     Script(String),
@@ -56,7 +56,7 @@ impl Lent {
     }
 
     pub(in crate::sql) async fn commit(mut self) -> Result<(), StoreError> {
-        // After an error `COMMIT` alone would take everything back and report success.
+        // After an error, `COMMIT` alone would roll back and report success.
         match self.ask(Request::Script("SELECT 1; COMMIT".to_owned())).await {
             Ok(_) => {
                 self.in_transaction = false;
@@ -77,7 +77,7 @@ impl Lent {
         };
         let answer = answer.unwrap_or_else(|| Err(errors::silent()));
         let answer = answer.map_err(|error| errors::named(&self.name, error));
-        // The next one may reach a server that has taken this one's place.
+        // Discard the connection, so that the next one can reach a new primary.
         let is_lost = |error: &StoreError| {
             matches!(error.failure_cause(), FailureCause::Away | FailureCause::ReadOnly)
         };

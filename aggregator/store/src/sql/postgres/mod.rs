@@ -1,6 +1,7 @@
 //! A PostgreSQL database that several processes use at once.
 //!
-//! Locks and settings last for one transaction, so the server takes them from a process that is frozen in one.
+//! Locks and settings last for one transaction, so the server releases them when a frozen process's transaction times
+//! out.
 
 mod address;
 mod dialer;
@@ -26,28 +27,30 @@ use self::dialer::{Dialer, expect_writable};
 use super::{Answer, Statement, Value};
 use crate::model::StoreError;
 
-/// Connections of one process: steps of so many jobs are stored at a time.
+/// Maximum connections per process, which limits how many jobs commit concurrently.
 const CONNECTIONS: u32 = 16;
 
-/// For a connection.
+/// Timeout for establishing a connection.
 const CONNECT: Duration = Duration::from_secs(10);
 
-/// For the answer to a statement; longer than any wait for a lock.
+/// Timeout for a statement's response. It exceeds the lock timeout.
 const ANSWER: Duration = Duration::from_secs(60);
 
-/// What writes is durable when it returns, whatever the server's default, and does not keep others waiting for long.
+/// Begins a write transaction that commits durably regardless of the server's default, with timeouts that limit
+/// blocking.
 const WRITING: &str = "BEGIN ISOLATION LEVEL READ COMMITTED;
     SET LOCAL idle_in_transaction_session_timeout = '10s'; SET LOCAL lock_timeout = '45s';
     SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
 
-/// The number is "tributar" in ASCII.
+/// Takes the write lock. Its key is "tributar" in ASCII.
 const WRITE_LOCK: &str = "SELECT pg_advisory_xact_lock(8390884927342928242)";
 
-/// Only a change of the schema waits for a reader, who may be copying to a slow place.
+/// Begins a read-only snapshot. The timeout is long because a reader may be copying to slow storage, and blocks only
+/// migrations.
 const READING: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
     SET LOCAL idle_in_transaction_session_timeout = '10min'";
 
-/// Stands before what a text of PostgreSQL cannot hold, and before itself.
+/// The escape character for NUL, which PostgreSQL text cannot hold, and for itself.
 const ESCAPE: char = '\u{1}';
 
 /// The kinds of transactions, as [`Pool`](super::Pool) describes them.
@@ -64,9 +67,10 @@ pub(crate) struct Connections {
     dialer: Dialer,
     /// Held while another host is looked for on behalf of a full pool.
     search: Mutex<()>,
-    /// The database, for people.
+    /// The database's display name.
     pub(crate) name: Arc<str>,
-    /// One connection at a time asks for the write lock. Else a frozen process would get it once for each.
+    /// Lets one connection at a time request the write lock. Otherwise a frozen process would acquire it once per
+    /// connection.
     turn: Arc<Mutex<()>>,
 }
 
@@ -100,13 +104,13 @@ impl Connections {
         })
     }
 
-    /// Takes the schema through these steps under the write lock.
+    /// Runs the migrations under the write lock.
     pub(crate) async fn migrate(&self, mut steps: Migrator) -> Result<(), StoreError> {
         let failed = |error| errors::named(&self.name, error);
         let mut own = self.acquire().await?.detach();
         let begin = format!("{WRITING}; SET LOCAL client_min_messages = 'warning'; {WRITE_LOCK}");
         let mut tx = own.begin_with(AssertSqlSafe(begin)).await.map_err(failed)?;
-        // Its own lock would outlast a frozen process' transaction.
+        // The migrator's own lock would outlast a frozen process's transaction.
         steps.set_locking(false);
         steps.run_direct(None, &mut *tx, false).await.map_err(|error| match error {
             MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _) => {
@@ -133,7 +137,7 @@ impl Connections {
         Ok(lent)
     }
 
-    /// A statement outside a transaction.
+    /// Runs a statement outside a transaction.
     pub(super) async fn run(&self, statement: Statement) -> Result<Answer, StoreError> {
         if statement.text.trim_start().starts_with("SELECT") {
             return self.lend().await?.run(statement).await;
@@ -144,7 +148,7 @@ impl Connections {
         Ok(answer)
     }
 
-    /// A server that does not answer is not waited for.
+    /// Closes the pool, without waiting for an unresponsive server.
     pub(super) async fn close(&self) {
         let _ = timeout(Duration::from_secs(2), self.pool.close()).await;
     }
@@ -171,13 +175,13 @@ impl Connections {
         }
     }
 
-    /// What keeps a new connection from being made, if that takes long: the pool would try on, and then not say.
+    /// Diagnoses a slow connection attempt. The pool would keep retrying and then time out without the cause.
     async fn why_none(&self) -> Option<StoreError> {
         tokio::time::sleep(Duration::from_millis(500)).await;
         if self.pool.size() < CONNECTIONS {
             return self.renew_options().await.err();
         }
-        // A full pool is either busy, or all its places wait for a host that is gone. One caller at a time finds out.
+        // A full pool is either busy or waiting for an unreachable host. One caller at a time checks which.
         if self.dialer.has_several_hosts()
             && let Ok(_searching) = self.search.try_lock()
         {
@@ -196,7 +200,7 @@ impl Connections {
     }
 }
 
-// The pool knows the password.
+// The pool is omitted because it holds the password.
 impl fmt::Debug for Connections {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
@@ -213,7 +217,7 @@ pub(super) fn value(row: &PgRow, number: usize) -> Result<Value, sqlx::Error> {
     })
 }
 
-/// A text without NUL, which sorts as the text does.
+/// Escapes NUL characters, preserving the sort order.
 fn escaped(text: String) -> String {
     if !text.contains(['\0', ESCAPE]) {
         return text;

@@ -17,9 +17,9 @@ use crate::values::objects::{Objects, new_folder_name};
 /// How long a start waits for an object store that does not answer, if the state has used that location before.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The end of every refusal.
-const REMEDY: &str = "Correct `objects` under [store], or mount its folder. `aggregator store copy` moves a state to other \
-     settings. If the objects are gone for good, `aggregator store adopt` goes on without them";
+/// The remedy appended to every refusal.
+const REMEDY: &str = "Correct `objects` under [store], or mount its folder. `aggregator store copy` moves a state to other settings. If \
+ the objects are permanently lost, `aggregator store adopt` continues without them";
 
 /// How the configured object store relates to the state.
 enum Finding {

@@ -1,4 +1,4 @@
-//! Deletions in a bucket that answers them when, and as, the test says.
+//! Tests of deletions against a mock bucket whose responses the test controls.
 
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -8,7 +8,8 @@ use super::*;
 use crate::testing::on_both;
 use crate::{BucketAccess, Commit, Credentials};
 
-/// A bucket that takes everything and lists nothing, and for each deletion where its status goes.
+/// Returns a bucket that accepts all writes and lists nothing, and a channel that yields a status sender for each
+/// deletion.
 async fn bucket() -> (Objects, mpsc::Receiver<oneshot::Sender<u16>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = Some(format!("http://{}", listener.local_addr().unwrap()));

@@ -7,7 +7,7 @@ use crate::model::StoreError;
 use crate::sql::{Query, each, query};
 use crate::values::objects::{CHANGED, MISSING, Objects};
 
-/// A condition on a row of `object`.
+/// An SQL condition on `object`: the object is not recorded as lost.
 pub(super) const NOT_LOST: &str = "object.sha256 NOT IN (SELECT sha256 FROM lost_object)";
 
 /// Objects that are read at the same time, each of up to 4 MiB.
@@ -18,7 +18,7 @@ pub(crate) const PARALLEL_READS: usize = 16;
 pub struct LostObject {
     /// The job that needs it.
     pub job: String,
-    /// The round of whose sum it is a piece; `None` for the job's model.
+    /// The round whose sum contains the object; `None` for the job's model.
     pub round: Option<u32>,
     /// Its file name in the state's folder, which is its SHA-256 in hex.
     pub name: String,
@@ -27,7 +27,7 @@ pub struct LostObject {
 }
 
 impl LostObject {
-    /// The value of which it is a piece, for people.
+    /// Describes the value that the object belongs to.
     #[must_use]
     pub fn value(&self) -> String {
         self.round.map_or_else(|| "model".to_owned(), |round| format!("sum of round {round}"))
@@ -116,7 +116,7 @@ impl Store {
                 StoreError::Objects {
                     place: "of this state".to_owned(),
                     cause: FailureCause::Refused,
-                    problem: "models and sums lie there, and `objects` under [store] names none"
+                    problem: "models and sums are stored there, and `objects` under [store] names none"
                         .to_owned(),
                 }
             });

@@ -1,9 +1,9 @@
-//! Which objects are which value, and deleting those that no row names.
+//! Maps large values to objects, and garbage-collects unreferenced objects.
 //!
-//! An object is written before the step that names it. One that is found unnamed gets a mark, and is deleted if it still
-//! has that a day later: by then no step that has written it is under way, and nobody reads it. Whoever writes an object
-//! takes its mark away first. A deletion cannot be called back, so the mark says durably that one has begun, and then
-//! stays until the object store has answered or the deletion is too old to arrive.
+//! An object is uploaded before the step that references it. An unreferenced object is marked, and deleted if still
+//! marked a day later, when no writer or reader can be using it. A writer removes the mark first. A deletion cannot be
+//! cancelled, so the mark durably records its start, and stays until the object store responds or the request is too
+//! old to arrive.
 
 pub(crate) mod binding;
 pub(crate) mod lost;
@@ -17,7 +17,7 @@ use crate::sql::{Query, Row, Transaction, array, each, query, query_scalar};
 use crate::values::objects::{Name, Objects, name_of, new_folder_name};
 use crate::values::piecewise::{self, PiecewiseValue};
 
-/// How long an object stays that no row names.
+/// Retention time of an unreferenced object.
 const UNNAMED: Duration = Duration::from_secs(24 * 3600);
 
 /// How long a deletion without an answer may still arrive. A request to a bucket is given up after two minutes.
@@ -26,7 +26,7 @@ const DELETION: Duration = Duration::from_secs(3600);
 /// Objects that are looked up, or marked, at a time.
 const BATCH: usize = 256;
 
-/// Of a row of `unnamed_object`.
+/// An SQL condition on `unnamed_object`: the object is referenced.
 const NAMED: &str = "EXISTS (SELECT 1 FROM object WHERE object.sha256 = unnamed_object.sha256)";
 
 /// A piece of a value in the object store.
@@ -34,14 +34,14 @@ const NAMED: &str = "EXISTS (SELECT 1 FROM object WHERE object.sha256 = unnamed_
 pub(crate) struct Object {
     pub(crate) name: Name,
     pub(crate) size: u64,
-    /// Its place among the pieces of its value, if it was read from a row.
+    /// The piece's index in its value, if it was read from a row.
     pub(crate) number: u32,
     /// Whether it is recorded as lost.
     pub(crate) is_lost: bool,
 }
 
 impl Store {
-    /// From now on models and sums are written there. Those in the database stay where they are.
+    /// Stores new models and sums in this object store. Existing ones stay in the database.
     ///
     /// # Errors
     /// From the database.
@@ -56,14 +56,14 @@ impl Store {
         Ok(Self { objects, ..self })
     }
 
-    /// Where its objects are, for people; `None` if everything is in the database.
+    /// Returns the object store's location for display, or `None` if all values are in the database.
     #[must_use]
     pub fn objects_place(&self) -> Option<String> {
         self.objects.as_ref().map(Objects::place)
     }
 
-    /// Records named objects that are missing. Marks objects that no row names, and deletes those that were marked more than a day ago; returns how many. Any
-    /// number of processes may call it, at any time.
+    /// Records missing objects, marks unreferenced ones, and deletes those marked more than a day ago. Returns the
+    /// number deleted. Several processes may call this concurrently.
     ///
     /// # Errors
     /// From the database or the object store; the next call goes on.
@@ -87,7 +87,7 @@ impl Store {
         Ok(deleted)
     }
 
-    /// Longest object, bytes: requests cost more than rows.
+    /// Returns the maximum object size in bytes. Objects are larger than pieces, because requests cost more than rows.
     pub(crate) fn object_size(&self) -> usize {
         8 * self.piece
     }
@@ -110,7 +110,7 @@ impl Store {
         Ok(Some(written))
     }
 
-    /// Refuses a step whose objects may be gone: its process was frozen since it `began` to write them.
+    /// Rejects a step whose upload `began` so long ago, as in a frozen process, that its objects may have been swept.
     pub(crate) fn still_there(&self, began: SystemTime) -> Result<(), StoreError> {
         match &self.objects {
             Some(objects) if began.elapsed().is_ok_and(|age| age > UNNAMED / 2) => {
@@ -120,7 +120,8 @@ impl Store {
         }
     }
 
-    /// Deletes an object that still has a mark from `before`; says whether. No transaction is open meanwhile.
+    /// Deletes an object if its mark is older than `before`, and returns whether it did. No transaction is open during
+    /// the request.
     async fn delete_unnamed(
         &self,
         objects: &Objects,
@@ -134,7 +135,7 @@ impl Store {
         );
         let taken = query_scalar::<i64>(take).bind(name).bind(before).fetch_optional(&self.pool);
         let Some(taken) = taken.await? else { return Ok(false) };
-        // This process was frozen, and writers may not wait for much longer.
+        // This process was suspended, and writers may soon stop waiting for the deletion.
         if began.elapsed().is_ok_and(|age| age > DELETION / 2) {
             return Err(too_slow(objects, "deleting an object"));
         }
@@ -150,13 +151,13 @@ impl Store {
         done.map(|()| true)
     }
 
-    /// A condition on a row of `unnamed_object`: no deletion of it can arrive.
+    /// Returns an SQL condition on `unnamed_object`: no deletion is in flight.
     fn no_deletion(&self) -> String {
         let (clock, bound) = (self.pool.clock(), DELETION.as_millis());
         format!("(deleting_since IS NULL OR deleting_since < {clock} - {bound})")
     }
 
-    /// Fails for the time being while the object is being deleted.
+    /// Removes an object's mark. Fails with a temporary error while the object is being deleted.
     async fn unmark(&self, objects: &Objects, name: &Name) -> Result<(), StoreError> {
         let marked = || query("SELECT 1 FROM unnamed_object WHERE sha256 = $1").bind(name);
         if marked().fetch_optional(&self.pool).await?.is_none() {
@@ -176,7 +177,7 @@ impl Store {
         Err(StoreError::Objects { place: objects.place(), cause: FailureCause::Busy, problem })
     }
 
-    /// Of some names in order.
+    /// Marks the unreferenced objects in `found`, which must be sorted.
     async fn mark_unnamed(&self, found: &[Name]) -> Result<(), StoreError> {
         let known = query_scalar::<Vec<u8>>(
             "SELECT sha256 FROM object WHERE sha256 BETWEEN $1 AND $2
@@ -228,7 +229,7 @@ impl Object {
         Ok(Self::from_rows(&rows)?.pop())
     }
 
-    /// Those of a value, in order.
+    /// Returns a value's objects in order.
     pub(crate) async fn all(
         tx: &mut Transaction,
         (job, what): (&str, &str),
@@ -246,7 +247,7 @@ impl Object {
 }
 
 fn too_slow(objects: &Objects, what: &str) -> StoreError {
-    let problem = format!("{what} has taken too long; it is done again");
+    let problem = format!("{what} has taken too long; it will be retried");
     StoreError::Objects { place: objects.place(), cause: FailureCause::Away, problem }
 }
 

@@ -14,7 +14,7 @@ fn step(round: u32, state: &[u8]) -> Commit {
     Commit { certified: Some(certified), ..Commit::default() }
 }
 
-/// With objects of eight bytes in a folder of its own, and a job.
+/// Attaches a temporary folder with 8-byte objects, and submits a job.
 async fn in_folder(store: Store) -> (Store, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let objects = Objects::folder(dir.path().join("objects"));

@@ -10,7 +10,7 @@ use tributary_files::{if_there, sync_folder};
 use super::{Failure, Name, parsed};
 use crate::failure_cause::FailureCause;
 
-/// After it, a file that is half written is that of a process that was killed.
+/// Age after which a partially written file is assumed to be left by a killed process.
 const ABANDONED: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Debug, Clone)]
@@ -37,7 +37,7 @@ impl Folder {
         .await
     }
 
-    /// One byte more than `size` at most.
+    /// Reads an object, up to `size + 1` bytes.
     pub(super) async fn read(&self, key: &str, size: u64) -> Result<Option<Vec<u8>>, Failure> {
         self.with(key, move |file| {
             let Some(file) = if_there(File::open(file))? else { return Ok(None) };
@@ -52,7 +52,7 @@ impl Folder {
         self.with(key, |file| if_there(fs::remove_file(file)).map(drop)).await
     }
 
-    /// Deletes abandoned files on its way.
+    /// Lists the objects, and deletes abandoned temporary files.
     pub(super) async fn list(&self, below: &str) -> Result<Vec<Name>, Failure> {
         self.with(below, |folder| {
             let mut names = Vec::new();
@@ -70,7 +70,7 @@ impl Folder {
         .await
     }
 
-    /// On a thread that may wait: the folder can be another machine's.
+    /// Runs a file operation on a blocking thread, because the folder may be a network share.
     async fn with<T: Send + 'static>(
         &self,
         key: &str,

@@ -1,8 +1,7 @@
-//! An object store: a bucket or a folder with pieces of large values, each named by its SHA-256.
+//! A content-addressed object store: a bucket or folder with pieces of large values, each named by its SHA-256.
 //!
-//! An object never changes, so no condition is asked of the bucket. What is read is checked before anybody gets it.
-//!
-//! Must not know: which rows name an object.
+//! Objects are immutable, so the bucket needs no conditional writes. Every read is verified. This module is independent
+//! of the rows that reference objects.
 
 mod bucket;
 mod folder;
@@ -29,12 +28,12 @@ pub(crate) const CHANGED: &str = "was changed: its SHA-256 is not its name";
 /// The content of a marker file, for an administrator who finds it. Only its name is checked.
 const MARKER_TEXT: &str = "This folder belongs to the state of a Tributary aggregator, which does not start without this file.\n";
 
-/// A place for objects.
+/// A handle to an object store.
 #[derive(Debug, Clone)]
 pub struct Objects {
-    /// For people: the bucket's address, or the folder.
+    /// The bucket's address or the folder's path, for display.
     place: String,
-    /// The state's own folder there.
+    /// The key prefix of this state's objects.
     below: String,
     kind: Kind,
     /// The state's marker, once this process has found it there.
@@ -45,39 +44,39 @@ pub struct Objects {
 enum Kind {
     Folder(Folder),
     Bucket(Arc<Bucket>),
-    /// Why not.
+    /// A store that cannot be used, with the reason.
     Unusable(String),
 }
 
-/// What has gone wrong, without the place.
+/// A failure's cause and message, without the store's location.
 type Failure = (FailureCause, String);
 
 impl Objects {
-    /// In a folder, which is made when it is needed.
+    /// Uses a folder, which is created on demand.
     #[must_use]
     pub fn folder(path: PathBuf) -> Self {
         Self::new(path.display().to_string(), Kind::Folder(Folder(path)))
     }
 
-    /// In `s3://BUCKET/PREFIX`. Nobody is asked yet, and never anybody but the endpoint.
+    /// Uses `s3://BUCKET/PREFIX`. No request is made yet, and only the configured endpoint is ever contacted.
     ///
     /// # Errors
-    /// What is wrong with the address or the access, in words.
+    /// With a message if the address or access settings are invalid.
     pub fn bucket(address: &str, access: BucketAccess) -> Result<Self, String> {
         let bucket = Bucket::new(address, access)?;
         Ok(Self::new(address.trim_end_matches('/').to_owned(), Kind::Bucket(Arc::new(bucket))))
     }
 
-    /// A place that cannot be used, for a reason that is told to whoever needs an object.
+    /// Returns a store on which every operation fails with this reason.
     #[must_use]
     pub fn unusable(place: &str, why: String) -> Self {
         Self::new(place.to_owned(), Kind::Unusable(why))
     }
 
-    /// Writes, reads, lists and deletes an object, in a folder that is no state's.
+    /// Writes, reads, lists and deletes a test object outside any state's folder.
     ///
     /// # Errors
-    /// With what cannot be done.
+    /// From the first operation that fails.
     pub async fn probe(&self) -> Result<(), StoreError> {
         let probe = self.clone().below("probe".to_owned());
         let bytes = new_folder_name()?.into_bytes();
@@ -123,7 +122,7 @@ impl Objects {
             Some(marker) if !self.has_marker(marker).await? => {
                 let problem = format!(
                     "its marker file {} is missing. Mount the folder again, or put the file back. If the objects are \
-                     gone for good, stop the service and run `aggregator store adopt`",
+                     permanently lost, stop the service and run `aggregator store adopt`",
                     self.marker_key(marker)
                 );
                 Err(self.named((FailureCause::Away, problem)))
@@ -132,12 +131,12 @@ impl Objects {
         }
     }
 
-    /// Where this state's objects are, for people.
+    /// Returns the location of this state's objects, for display.
     pub(crate) fn place(&self) -> String {
         format!("{}/{}", self.place, self.below)
     }
 
-    /// Durable when it returns. One that is there is written again, which mends it.
+    /// Writes an object durably. An existing object is overwritten, which repairs it.
     pub(crate) async fn put(&self, name: &Name, bytes: Vec<u8>) -> Result<(), StoreError> {
         self.write(&self.key(name), bytes).await
     }
@@ -155,7 +154,7 @@ impl Objects {
         done.map_err(|failure| self.named(failure))
     }
 
-    /// The bytes that have this name and size.
+    /// Reads an object and verifies its hash.
     pub(crate) async fn read(&self, name: &Name, size: u64) -> Result<Vec<u8>, StoreError> {
         let key = self.key(name);
         let fault = match self.fetch(&key, size).await? {
@@ -175,7 +174,7 @@ impl Objects {
         found.map_err(|failure| self.named(failure))
     }
 
-    /// No error if it is not there.
+    /// Deletes an object. A missing object is not an error.
     pub(crate) async fn delete(&self, name: &Name) -> Result<(), StoreError> {
         let key = self.key(name);
         let done = match &self.kind {
@@ -186,7 +185,7 @@ impl Objects {
         done.map_err(|failure| self.named(failure))
     }
 
-    /// This state's objects, in order. Whatever else lies there is left out.
+    /// Returns the sorted names of this state's objects, ignoring other files.
     pub(crate) async fn list(&self) -> Result<Vec<Name>, StoreError> {
         let found = match &self.kind {
             Kind::Folder(folder) => folder.list(&self.below).await,
@@ -221,7 +220,7 @@ pub(crate) fn name_of(bytes: &[u8]) -> Name {
     name
 }
 
-/// A name that no other state has.
+/// Returns a random folder name, unique to one state.
 pub(crate) fn new_folder_name() -> Result<String, StoreError> {
     let mut name = [0; 8];
     aws_lc_rs::rand::fill(&mut name)
@@ -229,7 +228,7 @@ pub(crate) fn new_folder_name() -> Result<String, StoreError> {
     Ok(hex::encode(name))
 }
 
-/// The name that a file or the end of a key stands for.
+/// Parses an object name from a file name or key suffix.
 fn parsed(text: &str) -> Option<Name> {
     hex::decode(text).ok()?.try_into().ok()
 }

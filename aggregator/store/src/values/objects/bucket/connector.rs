@@ -1,4 +1,4 @@
-//! The HTTP client of a bucket or its token service: it asks one endpoint and nobody else, and follows no redirect.
+//! The HTTP client of a bucket or its token service. It contacts only one endpoint and follows no redirects.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use zeroize::Zeroizing;
 
 use super::errors::{BadCredentials, Explained};
 
-/// Longest answer, bytes: more than an object, or a page of a list.
+/// Maximum response size in bytes, which exceeds any object or page of a listing.
 const LONGEST: u64 = 16 << 20;
 
-/// For a connection, and for a whole request.
+/// Timeouts for connecting and for a whole request.
 const PATIENCE: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(120)];
 
 #[derive(Debug, Clone)]
@@ -30,10 +30,10 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    /// `authorities` is a PEM file with those that are trusted beside the system's.
+    /// Creates a connector. `authorities` is a PEM file of authorities to trust in addition to the system's.
     pub(super) fn new(endpoint: &str, authorities: Option<&Path>) -> Result<Self, String> {
         const FORM: &str =
-            "the endpoint is an address like https://HOST:PORT; http:// only on this machine";
+            "the endpoint must be an address like https://HOST:PORT; http:// only on this machine";
         let endpoint = Url::parse(endpoint).map_err(|_| FORM)?;
         let is_here = endpoint.host_str().is_some_and(is_this_machine);
         let is_bare = endpoint.as_str() == format!("{}/", endpoint.origin().ascii_serialization());
@@ -56,13 +56,13 @@ impl Connector {
         form: &[(&str, &str)],
     ) -> Result<(StatusCode, Zeroizing<String>), ureq::Error> {
         let request = self.agent.post(self.endpoint.as_str());
-        // Requests to the bucket wait meanwhile.
+        // Use the short timeout, because requests to the bucket wait for this one.
         let request = request.config().timeout_global(Some(PATIENCE[0])).build();
         let (head, body) = request.send_form(form.iter().copied())?.into_parts();
         Ok((head.status, body.into_with_config().limit(LONGEST).read_to_string()?.into()))
     }
 
-    /// Errors of the kind `Request` are repeated by the caller, those of the kind `Unknown` are not.
+    /// Sends a request. The caller retries errors of kind `Request`, but not `Unknown`.
     fn ask(&self, request: Request<Vec<u8>>) -> Result<HttpResponse, HttpError> {
         let failed = |error: ureq::Error| match tls_trust::explain(&error, "objects_ca") {
             Some(text) => HttpError::new(HttpErrorKind::Unknown, Explained::refused(text)),
@@ -115,7 +115,7 @@ impl HttpService for Connector {
     }
 }
 
-/// The code of an error alone: the rest may repeat the request, with its token.
+/// Extracts only the error code, because the rest of the body may echo the request and its token.
 pub(super) fn code_of(body: &str) -> String {
     let code = body.split_once("<Code>").map_or("", |(_, code)| code);
     code.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '.').take(64).collect()

@@ -18,7 +18,7 @@ pub struct Credentials {
     pub key: String,
     /// Its secret.
     pub secret: Zeroizing<String>,
-    /// The token of one that is temporary.
+    /// The session token of temporary credentials.
     pub token: Option<Zeroizing<String>>,
 }
 
@@ -48,7 +48,7 @@ impl Credentials {
         let line = |name: &str| {
             let lines = text.lines().filter_map(|line| line.split_once('='));
             let mut found = lines.filter(|(key, _)| key.trim().eq_ignore_ascii_case(name));
-            // Of several profiles none is guessed.
+            // A file with several profiles is rejected as ambiguous.
             let (_, value) = found.next().filter(|_| found.next().is_none())?;
             Some(value.trim().to_owned())
         };
@@ -60,11 +60,11 @@ impl Credentials {
         })
     }
 
-    /// The values go into headers, and `object_store` panics at one that cannot.
+    /// Validates that the values fit in HTTP headers, because `object_store` panics otherwise.
     pub(super) fn validated(&self) -> Result<Arc<AwsCredential>, String> {
         let Self { key, secret, token } = self;
         if !(is_word(key) && is_word(secret) && token.as_ref().is_none_or(|token| is_word(token))) {
-            return Err("access key, secret and token are one word each".into());
+            return Err("access key, secret and token must be one word each".into());
         }
         let (secret_key, token) = (secret.to_string(), token.as_deref().cloned());
         Ok(Arc::new(AwsCredential { key_id: key.clone(), secret_key, token }))

@@ -7,8 +7,8 @@ use object_store::Error;
 use crate::failure_cause::FailureCause;
 use crate::values::objects::Failure;
 
-const ACCESS_ADVICE: &str = "Check that the bucket is there, and that the access key may read, write, list and delete in \
-    it. If its policy demands encryption, set `objects_encryption` or `objects_kms_key` under [store]";
+const ACCESS_ADVICE: &str = "Check that the bucket exists, and that the access key may read, write, list and delete in it. If its policy demands \
+ encryption, set `objects_encryption` or `objects_kms_key` under [store]";
 
 /// A failure whose text includes the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +62,7 @@ impl BadCredentials {
     }
 }
 
-/// What is wrong with the credentials, if they are the cause.
+/// Returns the problem with the credentials, if they caused the error.
 pub(super) fn credentials_problem(error: &Error) -> Option<String> {
     find::<BadCredentials>(error).map(ToString::to_string)
 }

@@ -1,7 +1,7 @@
-//! Objects in a bucket that speaks S3.
+//! Objects in an S3-compatible bucket.
 //!
-//! Credentials are always given, and each connector knows one endpoint: the crate's search for some at a cloud's metadata
-//! address is never begun, and could not get there.
+//! Credentials are always explicit, and each connector is restricted to one endpoint. The `object_store` crate
+//! therefore never looks for credentials at a cloud metadata address, and could not reach one.
 
 mod connector;
 mod credentials;
@@ -26,7 +26,7 @@ use self::credentials::{Provider, is_word};
 use super::{Failure, Name, parsed};
 use crate::failure_cause::FailureCause;
 
-/// How a bucket is reached.
+/// A bucket's connection settings.
 #[derive(Debug)]
 pub struct BucketAccess {
     /// `https://HOST:PORT`, or `http://` on this machine; Amazon's for the region if there is none.
@@ -52,7 +52,7 @@ pub struct Encryption {
 
 pub(super) struct Bucket {
     client: AmazonS3,
-    /// For deletions: the answer to a second try would say nothing about the first.
+    /// The client for deletions. A retry's response would not show whether the first request is still in flight.
     without_retries: AmazonS3,
     prefix: Path,
     credentials: Arc<Provider>,
@@ -69,12 +69,12 @@ impl Bucket {
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
         let prefix = Path::parse(prefix).ok().filter(|_| !bucket.is_empty()).ok_or(FORM)?;
         if region.is_empty() || region.contains('.') || !plain(&region) {
-            return Err("the region is a name like us-east-1".into());
+            return Err("the region must be a name like us-east-1".into());
         }
         let credentials = Arc::new(Provider::new(credentials, authorities.as_deref())?);
         let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
         let connector = Connector::new(&endpoint, authorities.as_deref())?;
-        // Callers try again by themselves, and say meanwhile what is wrong.
+        // Keep retries short: callers retry too, and report the error meanwhile.
         let retry_timeout = Duration::from_secs(10);
         let mut client = AmazonS3Builder::new()
             .with_bucket_name(bucket)
@@ -88,7 +88,7 @@ impl Bucket {
             let setting = "aws_server_side_encryption".parse().map_err(|e: Error| e.to_string())?;
             if let Some(key) = kms_key {
                 if !is_word(&key) {
-                    return Err("the KMS key is an ID, an ARN or an alias, without blanks".into());
+                    return Err("the KMS key must be an ID, an ARN or an alias, without spaces".into());
                 }
                 client = client.with_sse_kms_encryption(key);
             }

@@ -136,7 +136,7 @@ fn read_token(file: &Path) -> Result<Zeroizing<String>, String> {
     tributary_files::read_text(file).map(Zeroizing::new).map_err(|error| error.to_string())
 }
 
-/// The four values hold no character that XML escapes.
+/// Parses the STS response. Its four values contain no character that XML escapes.
 fn parse_answer(xml: &str) -> Option<(Credentials, OffsetDateTime)> {
     let element = |name: &str| {
         let (_, rest) = xml.split_once(&format!("<{name}>"))?;
