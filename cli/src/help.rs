@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use clap::builder::{StyledStr, Styles};
 
 pub(crate) const ABOUT: &str =
-    "Train models and answer questions over data that stays with its owners";
+    "Train models and run queries on data that stays with its owners";
 
 pub(crate) const CLOSING: &str = "\
 Start with `tributary demo`. `tributary help COMMAND` explains a command.
@@ -34,7 +34,7 @@ const SECTIONS: &[Section] = &[
         "Work with agencies' data",
         &[
             ("connect", "Sign in at an aggregator and store your identity"),
-            ("query", "Ask a question in SQL, of agencies or of local files"),
+            ("query", "Run an SQL query at agencies or on local files"),
             ("regress", "Fit a regression with standard errors"),
             ("survival", "Estimate Kaplan-Meier curves, with a log-rank test"),
             ("table1", "Describe groups in a Table 1"),
@@ -65,7 +65,7 @@ const SECTIONS: &[Section] = &[
         "Tools",
         &[
             ("check-config", "Check a scenario and print its plan, without running it"),
-            ("report", "Draw the report of a results folder again"),
+            ("report", "Regenerate the report of a results folder"),
             ("convert", "Convert a SAS, Stata or SPSS file to Parquet or CSV"),
             ("completions", "Print a completion script for a shell"),
             ("help", "Print this message or the help of a command"),
@@ -89,7 +89,7 @@ pub(crate) fn template() -> StyledStr {
     text.into()
 }
 
-/// What the help says about a top-level command.
+/// Returns the help summary of a top-level command.
 pub(crate) fn summary(command: &str) -> Option<&'static str> {
     entries().find(|(name, _)| *name == command).map(|(_, summary)| summary)
 }

@@ -12,7 +12,7 @@ use crate::routes::{self, Program, SHELL_SUPPORT};
 use crate::tree::{self, ShellSupport};
 use crate::{query, spelling};
 
-/// What a command line asks for.
+/// The action that a command line requests.
 #[derive(Debug)]
 pub enum Invocation {
     /// A command of a program, with its arguments as that program's own parser would return them.
@@ -56,7 +56,7 @@ pub fn parse(arguments: &[OsString]) -> Result<Invocation, Error> {
     Ok(Invocation::Command(program, matches))
 }
 
-/// If the unknown first word is a command of a separate program, says where `tributary` has it.
+/// If the unknown first word is a command of a separate program, suggests its `tributary` spelling.
 fn suggest_new_place(mut error: Error, arguments: &[OsString]) -> Error {
     let word = |index: usize| arguments.get(index).and_then(|word| word.to_str());
     let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidSubcommand) else {

@@ -1,6 +1,6 @@
 //! `tributary query` and the analyses: the simulator's and the aggregator's command of the same name as one command.
 //!
-//! The arguments are parsed twice: with the options of both, to choose who answers, and then by that program's own
+//! The arguments are parsed twice: with the options of both, to choose the program, and then by that program's own
 //! definition, so that its defaults and checks apply.
 
 use clap::error::ErrorKind;
@@ -28,16 +28,11 @@ const USAGE: &str = "\
 tributary query --data <DATADIR> [OPTIONS] <SQL>
        tributary query --identity <DIR> [OPTIONS] <SQL>";
 
-const EXPLANATION: &str = "\
-Each agency counts its own rows. Only the sum over all agencies is opened, with noise that limits what it reveals about \
-any row, and each figure has a 95 % interval.
+const EXPLANATION: &str = "Each agency counts its own rows. Only the sum over all agencies is opened, with noise that limits what it reveals about any row, and each figure has a 95 % interval.
 
-With --data the question goes to local files: DATADIR/AGENCY/NAME.csv (or .parquet, .jsonl) is table NAME of one simulated \
-agency. No privacy budget is spent, and --noise 0 gives the exact answer.
+With --data the query runs on local files: DATADIR/AGENCY/NAME.csv (or .parquet, .jsonl) is table NAME of one simulated agency. No privacy budget is spent, and --noise 0 gives the exact answer.
 
-With --identity it goes to real agencies and spends their privacy budget; a question that was asked before costs nothing. \
-`tributary connect` creates an identity. On the aggregator's own machine, --data-dir takes its place. Both can be set in the \
-environment, which --data overrides.";
+With --identity it goes to real agencies and spends their privacy budget; a query that was asked before costs nothing. `tributary connect` creates an identity. On the aggregator's own machine, --data-dir takes its place. Both can be set in the environment, which --data overrides.";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -89,8 +84,7 @@ const ANALYSES: [(&str, &str, [&str; 2]); 4] = [
     ),
 ];
 
-const NO_SOURCE: &str = "\
-say whose data to ask:
+const NO_SOURCE: &str = "choose a data source:
   --data DATADIR   local files, with a folder for each agency
   --identity DIR   real agencies (`tributary connect` creates an identity; TRIBUTARY_IDENTITY can name it)
   --data-dir DIR   real agencies, from the aggregator's own machine";
@@ -158,13 +152,13 @@ pub(crate) fn choose(merged: &mut Command, matches: &ArgMatches) -> Result<Progr
     {
         let Some(option) = first_typed(REMOTE_HEADING) else { return Ok(Program::Simulator) };
         let problem = format!(
-            "--data asks local files, and --{option} is for real agencies: leave out one of them"
+            "--data selects local files, and --{option} is for real agencies: leave out one of them"
         );
         (ErrorKind::ArgumentConflict, problem)
     } else if TARGETS.iter().any(|id| matches.contains_id(id)) {
         let Some(option) = first_typed(LOCAL_HEADING) else { return Ok(Program::Aggregator) };
         let problem = format!(
-            "--{option} is for local files: leave it out to ask real agencies, or ask files with --data DATADIR"
+            "--{option} is for local files: leave it out to query real agencies, or select files with --data DATADIR"
         );
         (ErrorKind::ArgumentConflict, problem)
     } else {

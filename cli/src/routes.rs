@@ -1,4 +1,4 @@
-//! Where the commands of the separate programs appear in `tributary`.
+//! The positions of the separate programs' commands in the command tree of `tributary`.
 
 use std::process::ExitCode;
 
@@ -24,7 +24,7 @@ impl Program {
     /// Every program.
     pub const ALL: [Self; 3] = [Simulator, Aggregator, Node];
 
-    /// The program's own command line, named as its executable.
+    /// Returns the program's own command definition, named after its executable.
     pub fn command(self) -> Command {
         match self {
             Simulator => tributary_simulator::program::command(),
@@ -82,7 +82,7 @@ pub(crate) const ROUTES: &[Route] = &[
     top(Simulator, "privacy"),
     inside("privacy", Simulator, "audit"),
     inside("privacy", Simulator, "secagg"),
-    // Each of these commands is made of two: see `query`.
+    // Each of these commands merges two definitions: see `query`.
     top(Simulator, "query"),
     top(Aggregator, "query"),
     top(Simulator, "regress"),

@@ -75,7 +75,7 @@ fn subcommands() -> Vec<Command> {
     commands
 }
 
-/// Adds commands of other origin to a group, after the group's own.
+/// Appends commands that are defined elsewhere to a group.
 fn extend_group(mut group: Command, members: Vec<Command>) -> Command {
     if members.is_empty() {
         return group;

@@ -1,5 +1,5 @@
-//! All tests that start the program, or hold a simulation against the daemons' code, as one program: each program more is
-//! linked by itself.
+//! All tests that start the program or compare a simulation with the daemons' code. They form one test program to save
+//! link time.
 
 mod calibration;
 mod command_line;

@@ -1,4 +1,4 @@
-//! What `simulate demo` and `simulate run` say about calibration and unfinished training.
+//! Tests of the calibration and unfinished-training warnings of `simulate demo` and `simulate run`.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

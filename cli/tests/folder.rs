@@ -1,4 +1,4 @@
-//! What `simulate run` does to a results folder that is not empty.
+//! Tests of `simulate run` with a results folder that is not empty.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -27,7 +27,7 @@ fn command(folder: &Path, arguments: &str) -> Command {
     command
 }
 
-/// What a run says that fails; empty if it does not.
+/// Returns the error output of a run, or an empty string if it succeeds.
 fn problem(folder: &Path, arguments: &str) -> String {
     let output = command(folder, arguments).output().unwrap();
     let said = String::from_utf8(output.stderr).unwrap();
@@ -52,7 +52,7 @@ fn files_of_a_project_are_neither_replaced_nor_deleted() {
         assert!(said.contains("is your own file") && said.contains("another --out"), "{said}");
         fs::remove_file(left.next().unwrap()).unwrap();
     }
-    // Its own files are.
+    // The run's own files are replaced.
     for _ in 0..2 {
         assert_eq!(problem(dir.path(), "toy.toml --out ."), "");
     }
@@ -79,8 +79,8 @@ fn results_stay_until_a_new_run_trains_and_go_when_it_does() {
     long.wait().unwrap();
     assert!(begun && second.contains("another run is writing into this folder"), "{second}");
     assert!(there.iter().all(|path| !path.exists()));
-    // Whether the other one had come far enough to be kept is a matter of time.
-    assert!(!problem(dir.path(), "toy.toml --out out").contains("going on"));
+    // Whether the other run got far enough to be resumable depends on timing.
+    assert!(!problem(dir.path(), "toy.toml --out out").contains("resuming"));
     assert!(there.iter().all(|path| path.exists()));
 }
 
@@ -100,7 +100,7 @@ fn a_results_folder_says_what_was_simulated() {
     assert!(copy.contains("# Run with --rounds 3.\n") && !copy.contains("--protocol"), "{copy}");
     for part in [
         "partition: test.csv by labels, Dirichlet with alpha 0.5; ",
-        "attack: vectors that point the other way: isle.",
+        "attack: sign-flipped vectors: isle.",
     ] {
         assert!(report.contains(part), "{part}");
     }
@@ -109,14 +109,14 @@ fn a_results_folder_says_what_was_simulated() {
     assert!(read("run/scenario.toml").ends_with(RECORDS));
 }
 
-/// Killed while it trains, and again while it measures.
+/// The run is killed during training, and again during evaluation.
 #[test]
 fn a_killed_run_goes_on_to_the_same_bits() {
     let dir = project();
     let many = SCENARIO.to_owned() + &RECORDS.replace("records = 100", "records = 3000");
     fs::write(dir.path().join("many.toml"), many).unwrap();
     let arguments = |out: &str| format!("many.toml --rounds 400 --progress json --out {out}");
-    assert!(!problem(dir.path(), &arguments("whole")).contains("going on"));
+    assert!(!problem(dir.path(), &arguments("whole")).contains("resuming"));
     let kept = dir.path().join("out/.simulate/rounds");
     let killed_when = |word: &str| {
         let mut run = command(dir.path(), &arguments("out"));
@@ -134,14 +134,14 @@ fn a_killed_run_goes_on_to_the_same_bits() {
         said
     };
     killed_when("\"event\":\"round\"");
-    let said = killed_when("verifying the record");
-    assert!(said.contains("note: going on from round"), "{said}");
+    let said = killed_when("verifying the job log");
+    assert!(said.contains("note: resuming from round"), "{said}");
     let said = problem(dir.path(), &arguments("out"));
-    assert!(said.contains("note: all 401 rounds are there"), "{said}");
+    assert!(said.contains("note: all 401 rounds were restored"), "{said}");
     for name in ["model.safetensors", "run/rounds.jsonl", "run/sums/0400.bin"] {
         let [whole, out] = ["whole", "out"].map(|out| fs::read(dir.path().join(out).join(name)));
         assert!(whole.unwrap() == out.unwrap(), "{name}");
     }
-    // Nothing is left of it, and the next run begins anew, as always.
+    // The saved rounds are removed, so the next run starts from the beginning.
     assert!(!dir.path().join("out/.simulate/rounds").exists());
 }

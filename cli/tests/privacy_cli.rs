@@ -1,4 +1,4 @@
-//! `simulate privacy` as its users call it: the calculator, verification with exit codes, the page.
+//! Command-line tests of `simulate privacy`: the calculator, verification with exit codes, and the HTML page.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -9,7 +9,7 @@ use tributary_dp::{
     Identification, JobPrivacy, PrivacyStatement, Release, ReleaseParameters, Unit,
 };
 
-/// Runs it: exit code, standard output, standard error.
+/// Runs the program and returns its exit code, standard output and standard error.
 fn simulate(arguments: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_simulate"));
     let output = command.arg("privacy").args(arguments).output().unwrap();
@@ -142,7 +142,7 @@ fn a_statement_is_shown_as_text_and_as_a_page() {
     }
     assert!(page.contains("&lt;b&gt;&amp;") && !page.contains("<b>&"), "text is escaped");
     assert!(!page.contains("<script") && !page.contains("http"), "self-contained");
-    // One that does not hold is shown with a warning.
+    // A statement that fails verification is shown with a warning.
     let mut lie = statement();
     lie.claims.as_mut().unwrap().epsilon = 0.1;
     let path = write(dir.path(), &lie);

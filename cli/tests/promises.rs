@@ -1,4 +1,4 @@
-//! What a simulated question promises, beside what real agencies are asked for.
+//! Compares the precision forecast of a simulated query with the forecast for real agencies.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -15,7 +15,7 @@ const SQL: &str = "SELECT port, COUNT(*) AS n, AVG(delay) AS late FROM flights G
 /// Rows of each agency.
 const ROWS: usize = 60;
 
-/// What real agencies would promise whose cards say what the tables hold.
+/// Returns the forecast for real agencies whose dataset cards match the tables.
 fn of_agencies(agencies: usize) -> Forecast {
     let card = "title = \"Flights\"\ndescription = \"x\"\ncontact = { name = \"x\", email = \"a@b.example\" }\n\
                 terms = { permission = \"GRU\" }\n[columns.delay]\nnumber = { min = 0, max = 9 }\n\
@@ -53,7 +53,7 @@ fn simulated_and_real_agencies_promise_the_same() {
     let row = |row: usize| format!("{},{}\n", ["EWR", "JFK"][row % 2], row % 10);
     let table: String = std::iter::once("port,delay\n".into()).chain((0..ROWS).map(row)).collect();
     for agencies in 1..=12 {
-        // Folders may have names that no agency has.
+        // Folder names need not be valid agency names.
         let own = folder.path().join(format!("Agency {agencies}"));
         std::fs::create_dir(&own).unwrap();
         std::fs::write(own.join("flights.csv"), &table).unwrap();

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-/// Runs it: exit code, standard output, standard error.
+/// Runs a query and returns its exit code, standard output and standard error.
 fn query(data: &Path, arguments: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_simulate"));
     let output = command.arg("query").arg("--data").arg(data).args(arguments).output().unwrap();
@@ -105,8 +105,8 @@ fn mistakes_name_who_what_and_what_to_do() {
     };
     fails(&[BY_ORIGIN], &["agency4", "no column \"delay\""]);
     fails(&["SELECT MAX(delay) FROM flights"], &["line 1, column 8: MAX shows a single record"]);
-    fails(&["SELECT COUNT(*) FROM flight"], &["no agency has a table flight; is flights meant?"]);
-    fails(&["--noise", "0.01", "SELECT COUNT(*) FROM flights"], &["--noise is 0, or"]);
+    fails(&["SELECT COUNT(*) FROM flight"], &["no agency has a table flight; did you mean flights?"]);
+    fails(&["--noise", "0.01", "SELECT COUNT(*) FROM flights"], &["--noise must be 0, or"]);
     fails(&["--plan", "--noise", "0", "SELECT COUNT(*) FROM flights"], &["--plan"]);
     std::fs::write(folder.path().join("agency5/flights.jsonl"), "{}\n").unwrap();
     fails(&["SELECT COUNT(*) FROM flights"], &["agency5 has flights.csv and flights.jsonl"]);

@@ -1,14 +1,14 @@
-//! `simulate query` over files as programs write them: what it reads, what it wants to be told, and what it refuses instead
-//! of leaving it out.
+//! Tests of `simulate query` on files exported by other programs: input that is read directly, needs an option, or is
+//! rejected rather than skipped.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
 use std::process::Command;
 
-/// A table's name, with ending, and content.
+/// A table's file name and content.
 type File<'a> = (&'a str, Vec<u8>);
 
-/// Asks agencies with these tables without noise: the answer as CSV, or what else was said.
+/// Queries these tables without noise. Returns the CSV answer or the error, and the other output.
 fn ask(files: &[File<'_>], arguments: &[&str]) -> (Result<String, String>, String) {
     let folder = tempfile::tempdir().unwrap();
     for (agency, (name, content)) in files.iter().enumerate() {
@@ -25,7 +25,7 @@ fn ask(files: &[File<'_>], arguments: &[&str]) -> (Result<String, String>, Strin
     (answer, said)
 }
 
-/// In windows-1252.
+/// Encodes text as windows-1252.
 fn western(text: &str) -> Vec<u8> {
     text.chars().map(|letter| u8::try_from(u32::from(letter)).unwrap()).collect()
 }
@@ -36,7 +36,7 @@ const BY_TOWN: &str = "SELECT town, SUM(x) AS x FROM t GROUP BY town";
 fn tables_of_many_programs_give_one_answer() {
     let wide = "x\ttown\r\n1234,5\tKöln\r\n2\tBonn\r\n";
     let wide = [0xfeff].into_iter().chain(wide.encode_utf16()).flat_map(u16::to_le_bytes);
-    // Only late rows show that commas stand before decimals.
+    // The decimal comma appears only in late rows.
     let late = format!("x,town\n{}\"1234,5\",Köln\n", "0,Bonn\n".repeat(1500));
     let files: [File<'_>; 6] = [
         ("t.csv", "x,town\n1234.5,Köln\n2,Bonn\n".into()),
@@ -79,7 +79,7 @@ fn a_row_that_cannot_be_read_is_never_left_out() {
         assert!(error.contains("agency1: ") && error.contains(name), "{error}");
         assert!(!error.contains("[tables]") && !error.contains("mapping"), "{error}");
     }
-    // Where nobody asks for the text, all rows are there.
+    // All rows are read if the query does not use the text column.
     let foreign: File<'_> = ("t.csv", western("x;town\n1,5;Köln\n2;Bonn\n"));
     assert_eq!(ask(&[foreign], &[sum]).0.as_deref(), Ok("x\n3.5\n"));
 }
@@ -91,8 +91,8 @@ fn what_a_file_does_not_show_has_an_option() {
     let points: File<'_> = ("t.csv", "x,y\n1.234,1\n0.25,2\n0.25,2\n".into());
     let error = ask(&[points.clone(), thousands.clone()], &[sum]).0.unwrap_err();
     assert!(error.contains("agency1: ") && error.contains("column \"x\": 1,234 or"), "{error}");
-    assert!(error.contains("say --decimal \".\" or \",\""), "{error}");
-    // What one agency's numbers show is not what somebody says for another's.
+    assert!(error.contains("use --decimal \".\" or \",\""), "{error}");
+    // `--decimal` applies to the ambiguous file, even if another agency's file has a different decimal mark.
     for (mark, expected) in [(",", "x\n3580.734\n"), (".", "x\n5.313\n")] {
         let (answer, _) = ask(&[points.clone(), thousands.clone()], &["--decimal", mark, sum]);
         assert_eq!(answer.as_deref(), Ok(expected), "{mark}");
@@ -101,7 +101,7 @@ fn what_a_file_does_not_show_has_an_option() {
     let by_day = "SELECT day, COUNT(*) AS n FROM t GROUP BY day";
     let error = ask(&days, &[by_day]).0.unwrap_err();
     assert!(
-        error.contains("column \"day\"") && error.contains("say --date \"M/D/YYYY\""),
+        error.contains("column \"day\"") && error.contains("use --date \"M/D/YYYY\""),
         "{error}"
     );
     let (answer, _) = ask(&days, &["--date", "D/M/YYYY", by_day]);
@@ -114,19 +114,19 @@ fn what_a_file_does_not_show_has_an_option() {
     let words: [File<'_>; 1] = [("t.csv", "x,y\n1,\n2,\n4,\nunknown,\n".into())];
     let (answer, said) = ask(&words, &["SELECT AVG(x) AS x FROM t"]);
     assert_eq!(answer.as_deref(), Ok("x\n2.33333333333\n"));
-    for part in ["1 cells of x are no numbers and count as missing", "line 5"] {
+    for part in ["1 cells of x are not numbers and count as missing", "line 5"] {
         assert!(said.contains(part), "{part}: {said}");
     }
     let units: [File<'_>; 1] = [("t.csv", "x\n3 kg\n4 kg\n".into())];
     let error = ask(&units, &[sum]).0.unwrap_err();
-    assert!(error.contains("that is no number is \"3 kg\"") && error.contains("line 2"), "{error}");
+    assert!(error.contains("that is not a number is \"3 kg\"") && error.contains("line 2"), "{error}");
     let (answer, _) = ask(&words, &["--missing", "unknown", sum]);
     assert_eq!(answer.as_deref(), Ok("x\n7\n"));
     let error = ask(&words, &["SELECT AVG(y) AS y FROM t"]).0.unwrap_err();
     assert!(error.contains("no agency has a value in column y"), "{error}");
 }
 
-/// Years of two digits, days that are only digits, and clocks.
+/// Covers two-digit years, dates without separators, and times of day.
 #[test]
 fn days_that_only_their_owner_can_read_have_options() {
     let by_day = "SELECT day, COUNT(*) AS n FROM t GROUP BY day";
@@ -142,7 +142,7 @@ fn days_that_only_their_owner_can_read_have_options() {
     assert_eq!(answer.as_deref(), Ok("n\n2\n"));
     let error = ask(&oracle, &["--date", "D-MON-YY", late]).0.unwrap_err();
     assert!(error.contains("--first-year 1930 says") && !error.contains("first_year"), "{error}");
-    // Beside other agencies' days these need no option.
+    // Together with other agencies' dates, these dates need no option.
     let digits: [File<'_>; 2] = [("t.csv", "day\n20240310\n20240311\n".into()), oracle[1].clone()];
     let two = Ok("day,n\n2024-03-10,2\n2024-03-11,2\n");
     assert_eq!(ask(&digits, &[by_day]).0.as_deref(), two);
@@ -158,7 +158,7 @@ fn days_that_only_their_owner_can_read_have_options() {
     assert_eq!(ask(&clocks, &["--timezone", "-04:00", hour]).0.as_deref(), Ok("h,n\n23,2\n"));
 }
 
-/// What may be meant otherwise is said, and what has no order is in no range.
+/// Ambiguous cells are reported, and values that cannot be ordered match no range.
 #[test]
 fn cells_that_are_something_else_are_named() {
     let late = "SELECT COUNT(*) AS n FROM t WHERE x >= '2024-03-11'";
@@ -168,14 +168,14 @@ fn cells_that_are_something_else_are_named() {
     ];
     let (answer, said) = ask(&serial, &[late]);
     assert_eq!(answer.as_deref(), Ok("n\n1\n"));
-    assert!(said.contains("3 cells of x are no days"), "{said}");
+    assert!(said.contains("3 cells of x are not days"), "{said}");
     let money: [File<'_>; 1] = [("t.csv", "x\n100 JPY\n5 EUR\n".into())];
     let (answer, said) = ask(&money, &["SELECT AVG(x) FROM t"]);
     assert!(answer.unwrap_err().contains("x has amounts in EUR and JPY"), "{said}");
     let gaps: [File<'_>; 2] =
         [("t.csv", "x,y\nNA,1\nm,2\n".into()), ("t.csv", "x,y\n,1\nf,2\n".into())];
     let said = ask(&gaps, &["SELECT x, COUNT(*) FROM t GROUP BY x"]).1;
-    assert!(said.contains("say --missing NA"), "{said}");
+    assert!(said.contains("use --missing NA"), "{said}");
     let blank: [File<'_>; 1] = [("t.csv", "x,y\n1,a\n,\n\n2,b\n,\n".into())];
     let (answer, said) = ask(&blank, &["SELECT COUNT(*) AS n FROM t"]);
     assert!(
@@ -197,7 +197,7 @@ fn rows_of_nobody_are_counted_for_the_reader() {
         [("t.csv", "who\na\nb\n".into()), ("t.csv", "who,x\na,1\n,2\nNA,3\n".into())];
     let (answer, said) = ask(&rows, &["--person", "who", "SELECT COUNT(*) AS n FROM t"]);
     assert_eq!(answer.as_deref(), Ok("n\n3\n"), "{said}");
-    assert!(said.contains("2 rows do not count: who does not say whose"), "{said}");
+    assert!(said.contains("2 rows do not count: who does not identify their person"), "{said}");
     assert!(said.contains("agency1: ") && said.contains("line 3"), "{said}");
 }
 
@@ -214,7 +214,7 @@ fn rows_that_may_have_become_a_text_are_told_of() {
     let sum = "SELECT SUM(x) AS x FROM t";
     let swallowed: [File<'_>; 1] = [("t.csv", "x,y,z\n1,a,\"b\n2,c,d\n3,e,f\"\n4,g,h\n".into())];
     let (answer, said) = ask(&swallowed, &[sum]);
-    let told = said.contains("agency0: ") && said.contains("a quotation mark");
+    let told = said.contains("agency0: ") && said.contains("a stray quotation mark");
     assert!(told, "{answer:?} {said}");
     let letters: [File<'_>; 1] = [("t.csv", "x,y\n1,\"Dear Sir,\n\nyours\"\n2,b\n".into())];
     assert_eq!(ask(&letters, &[sum]).0.as_deref(), Ok("x\n3\n"));

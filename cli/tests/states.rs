@@ -1,7 +1,7 @@
-//! Eight states train a model that finds women with a high income less often than men, because many of them are missing from
-//! two states' tables: what the federation says of that, and what a repair does about it.
+//! Tests of fairness attribution and repair. Eight states train a model whose recall of high incomes is lower for women
+//! than for men, because two states' tables lack many such women.
 //!
-//! On made-up people always; 40 times on a census, where its files are there.
+//! The test always runs on synthetic data, and 40 times on census data if those files are present.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -25,17 +25,17 @@ use tributary_scenario_loader::scenario::Scenario;
 use tributary_training::batch::GROUP;
 use tributary_training::{Rows, Trainer, evaluate};
 
-/// The states with the fault.
+/// The states whose tables are biased.
 const FAULTY: [&str; 2] = ["mo", "ks"];
 
-/// What an agency allows its dataset to spend in all.
+/// The total privacy budget of each agency's dataset.
 const ACCOUNT: f64 = 4.0;
 
-/// Runs on the census, and how many of them have to find both states.
+/// Number of census runs, and the minimum number that must identify both states.
 const RUNS: u64 = 40;
 const FOUND: usize = 34;
 
-/// Runs there whose changes are compared with training again.
+/// Number of census runs whose attributions are compared with retraining.
 const RETRAINED: u64 = 5;
 
 fn scenario() -> Scenario {
@@ -45,7 +45,7 @@ fn scenario() -> Scenario {
     .unwrap()
 }
 
-/// A whole federation, and everything in its evidence computed again.
+/// Runs a whole federation and replays its evidence.
 fn run(job: &JobSpec, (data, tables): (&DataDir, &Tables), seed: u64) -> (Replay, Fairness) {
     let declared = tables.declared(job.privacy.mode);
     let trainer = TrainerKind::Reference;
@@ -58,20 +58,19 @@ fn run(job: &JobSpec, (data, tables): (&DataDir, &Tables), seed: u64) -> (Replay
     (replayed, found)
 }
 
-/// The job once more, with what its own counts say must be left out of training.
+/// Returns the job with the training exclusions that its fairness counts recommend.
 fn repaired(job: &JobSpec, found: &Fairness) -> JobSpec {
     let file = repair::repaired("income", &toml::to_string(job).unwrap(), found).unwrap();
     JobSpec::from_toml(&file).unwrap()
 }
 
-/// Whether these are the two states without whose data the gap would shrink most.
+/// Returns whether the biased states are the two whose removal would shrink the gap most.
 fn come_first(found: &Fairness) -> bool {
     let first = &found.attribution.as_ref().unwrap().agencies[..2];
     first.iter().all(|part| FAULTY.contains(&part.agency.as_str()))
 }
 
-/// Share of the held-out records that are predicted right, and how often women with a high income are found, over how often
-/// men are.
+/// Returns the held-out accuracy, and the ratio of women's to men's true positive rate.
 fn figures(found: &Fairness) -> [f64; 2] {
     let checked = found.checked.as_ref().unwrap();
     let groups = || checked.figures[0].groups.iter().take(2);
@@ -85,7 +84,7 @@ fn trainer(job: &JobSpec) -> Box<dyn Trainer> {
     trainers::make(TrainerKind::Reference, model, &Assets::none()).unwrap()
 }
 
-/// Share of each state's own records that the model predicts right, the lowest first.
+/// Returns the model's accuracy on each state's records, lowest first.
 fn accuracy_by_state<'a>(replayed: &Replay, tables: &'a Tables) -> Vec<(&'a str, f64)> {
     let (mut trainer, released) = (trainer(replayed.job.spec()), replayed.released());
     let (parameters, norm) = (&released.parameters, &released.normalisation);
@@ -98,7 +97,7 @@ fn accuracy_by_state<'a>(replayed: &Replay, tables: &'a Tables) -> Vec<(&'a str,
     all
 }
 
-/// Whoever looks at accuracies alone suspects others: these two are in the better half.
+/// Checks that accuracy alone does not reveal the biased states: both are in the better half.
 fn check_accuracy_shows_nothing(by_state: &[(&str, f64)]) {
     let suspects = &by_state[..by_state.len() / 2];
     let is_suspect = |state: &&str| suspects.iter().any(|(name, _)| name == state);
@@ -122,7 +121,7 @@ fn the_states_with_the_fault_come_first_and_a_repair_closes_the_gap() {
     assert!(found.verdict() == Some(Verdict::Fail) && come_first(&found), "{found}");
     check_account(&replayed);
     check_accuracy_shows_nothing(&accuracy_by_state(&replayed, &tables));
-    // Beside the change stands what is wrong there: hardly any women with a high income.
+    // The attribution also shows the cause: the agency has hardly any women with a high income.
     let agencies = &found.attribution.as_ref().unwrap().agencies;
     let women = |place: usize| agencies[place].positives[1].unwrap();
     assert!((2..8).all(|other| women(0).high.max(women(1).high) < women(other).low), "{found}");
@@ -155,8 +154,8 @@ fn gap(replayed: &Replay, tables: &Tables) -> f64 {
     men - women
 }
 
-/// The gap after the same training without this state, without noise and on all records in each round: between two private
-/// trainings it moves by as much as a state does.
+/// Returns the gap after retraining without `state`. Training is noiseless and full-batch, because noise changes the
+/// gap as much as removing a state does.
 fn gap_without(state: Option<&str>, job: &JobSpec, (data, tables): (&DataDir, &Tables)) -> f64 {
     let mut job = job.clone();
     job.agencies.retain(|agency| Some(agency.as_str()) != state);
@@ -168,8 +167,8 @@ fn gap_without(state: Option<&str>, job: &JobSpec, (data, tables): (&DataDir, &T
     gap(&run(&job, (data, &left), 0).0, tables)
 }
 
-/// The tables of a census by the job's names and words. In two states they are those from which others have taken many women
-/// with a high income. `None`, which says why, where tests are to be short or the files are missing.
+/// Writes census tables with the job's column names and values. Two states use variants that lack many women with a
+/// high income. Prints the reason and returns `None` in short test runs or if the files are missing.
 fn census(root: &Path, states: &[String]) -> Option<DataDir> {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         println!("skipped: long; `cargo xtask test --all` runs it");
@@ -187,12 +186,12 @@ fn census(root: &Path, states: &[String]) -> Option<DataDir> {
         fs::create_dir_all(root.join(state)).unwrap();
         fs::write(data.train(state), table(&fs::read_to_string(file).unwrap())).unwrap();
     }
-    // Every folder of tables has one that measures. Nothing is measured on it here.
+    // Every data folder needs a test table, although this test does not use it.
     fs::copy(data.train(&states[0]), data.test()).unwrap();
     Some(data)
 }
 
-/// From AGEP, COW, SCHL, MAR, OCCP, POBP, RELP, WKHP, SEX, RAC1P, PINCP.
+/// Converts a table with the columns AGEP, COW, SCHL, MAR, OCCP, POBP, RELP, WKHP, SEX, RAC1P and PINCP.
 fn table(raw: &str) -> String {
     let mut out = "age,school,hours,occupation,married,sex,income\n".to_owned();
     for line in raw.lines().skip(1) {
@@ -233,11 +232,11 @@ fn on_a_census_noise_hardly_ever_hides_the_states_with_the_fault() {
     assert!(both >= FOUND, "{both} of {RUNS}");
 }
 
-/// The figures of `docs/reference/accuracy.md` about a clip norm that cuts a quarter of the gradients.
+/// The figures of `docs/reference/accuracy.md` about a clip norm that clips a quarter of the gradients.
 #[test]
 fn on_a_census_what_is_said_of_a_state_is_what_training_without_it_does() {
     let (mut job, folder) = (scenario().job, tempfile::tempdir().unwrap());
-    // What is predicted is about a training that has come to its end.
+    // The prediction assumes that training has converged.
     (job.privacy.clip_norm, job.training.rounds) = (1.0, 60);
     let Some(data) = census(folder.path(), &job.agencies) else { return };
     let tables = data.load(&job.agencies, &job.data).unwrap();

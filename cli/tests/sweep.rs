@@ -1,4 +1,5 @@
-//! `simulate sweep` over the toy scenario: in parts that several processes train, killed, and with lists about the scenario.
+//! Tests of `simulate sweep` on the toy scenario: splitting it across processes, resuming after a kill, and varying
+//! scenario settings.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -15,7 +16,7 @@ use tributary_federation::trainers::TrainerKind;
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_sweep::experiment::{self, Options};
 
-/// The toy scenario and its job in a folder, with this behind it.
+/// Writes the toy job and its scenario, with `vary` appended, into a folder.
 fn scenario(folder: &Path, vary: &str) -> PathBuf {
     let scenarios = Path::new(env!("CARGO_MANIFEST_DIR")).join("../simulations/scenarios");
     std::fs::copy(scenarios.join("toy-job.toml"), folder.join("toy-job.toml")).unwrap();
@@ -60,7 +61,7 @@ fn tasks_that_share_a_folder_come_to_the_same_as_one_run() {
     let file = scenario(dir.path(), MODES);
     let [alone, shared] = ["alone", "shared"].map(|name| dir.path().join(name));
     let table = run(&file, &alone, None).unwrap();
-    // Both begin at once and want the same tables. Whoever is last writes the results, perhaps both.
+    // Both tasks start at once and need the same tables. The last to finish writes the results; both may do so.
     let said = std::thread::scope(|scope| {
         let task = |task| {
             let (file, shared) = (&file, &shared);
@@ -78,7 +79,7 @@ fn tasks_that_share_a_folder_come_to_the_same_as_one_run() {
     assert_eq!(left, 4, "a file for each cell, and nothing else");
 }
 
-/// A sum of at least nine agencies cannot be, where there are five.
+/// Five agencies cannot form a sum that requires at least nine.
 #[test]
 fn cells_that_no_plan_allows_are_named_before_the_others_are_trained() {
     let dir = tempfile::tempdir().unwrap();
@@ -94,13 +95,13 @@ fn cells_that_no_plan_allows_are_named_before_the_others_are_trained() {
     assert_eq!(runs(&out).len(), 2);
     let table = std::fs::read_to_string(out.join("results.md")).unwrap();
     assert!(table.contains("Left out: toy-record-secure-aggregation"), "{table}");
-    // Where nothing is left it is an error.
+    // A sweep with no valid cell is an error.
     let file = scenario(dir.path(), "[[vary]]\nsecure_aggregation.min_survivors = 9");
     let problem = try_run(&file, &out, None).unwrap_err().to_string();
     assert!(problem.starts_with("2 of 2 cells failed; toy-"), "{problem}");
 }
 
-/// A step of this size makes numbers that no computer holds.
+/// This learning rate causes an overflow.
 #[test]
 fn the_last_task_writes_the_tables_although_cells_have_failed() {
     let dir = tempfile::tempdir().unwrap();
@@ -145,11 +146,11 @@ fn a_killed_sweep_goes_on_where_it_was() {
     run(&file, &out, None).unwrap();
     let all = finished();
     assert_eq!(all.len(), 4);
-    // With the seconds that they took the first time.
+    // Finished runs keep their original timings.
     assert!(kept.iter().all(|(path, text)| all.get(path) == Some(text)));
 }
 
-/// Trained to the end, every answer would be the other value, and right.
+/// Otherwise the model would always predict the other value and score perfectly.
 #[test]
 fn a_label_that_no_row_has_is_refused() {
     let dir = tempfile::tempdir().unwrap();
@@ -162,7 +163,7 @@ fn a_label_that_no_row_has_is_refused() {
     assert!(problem.contains("\"y\": no row is \"2\"; there are \"0\", \"1\""), "{problem}");
 }
 
-/// Among several classes its every answer is wrong, which is no accuracy of 0 %.
+/// A diverged multiclass model gets every prediction wrong, which must not be reported as an accuracy of 0 %.
 #[test]
 fn a_model_that_diverged_is_a_cell_that_failed() {
     let dir = tempfile::tempdir().unwrap();

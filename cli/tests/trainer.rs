@@ -11,7 +11,7 @@ use tributary_training::{Compute, remote};
 #[test]
 fn a_trainer_elsewhere_gets_the_environment_of_one_here() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    // The program that is started lies beside `simulate`; this one says what it was given.
+    // `simulate` starts the trainer in its own directory. This mock prints its arguments.
     let [simulate, program] = ["simulate", remote::PROGRAM].map(|name| folder.path().join(name));
     std::fs::hard_link(env!("CARGO_BIN_EXE_simulate"), &simulate).unwrap();
     std::fs::write(&program, "#!/bin/sh\nenv\n").unwrap();

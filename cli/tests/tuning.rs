@@ -1,5 +1,5 @@
-//! A pretrained language model, named by its folder, is tuned by five agencies, with every record hidden and without; asked
-//! again it has learned something. On a small model of the test's own.
+//! Five agencies fine-tune a small pretrained language model from a local folder, with and without record-level
+//! privacy. The tests check that the model has learned.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -16,7 +16,7 @@ use tributary_federation::trainers::program_is_built;
 
 const WIDTH: usize = 24;
 
-/// As GPT-2's smallest, far smaller.
+/// Writes a tiny base model with the GPT-2 architecture.
 fn base(folder: &Path) {
     fs::create_dir(folder).unwrap();
     let words = "kind one two three note is always the same text";
@@ -106,7 +106,7 @@ fn a_base_named_by_its_folder_is_tuned_and_asked() {
         let run = ["run", "scenario.toml", "--out", out, "--no-comparisons", "--progress", "json"];
         let run = simulate(folder, &run);
         told(&run);
-        // The last state's measurement is told of, and the replay has none left to make.
+        // Progress is reported for the final evaluation, and the replay does not repeat it.
         let said = String::from_utf8_lossy(&run.stderr);
         assert!(said.contains("the model after round 20: 24 of 24 test records"), "{said}");
         assert!(!said.contains(", measured on") && !said.contains("the released model"), "{said}");
@@ -224,7 +224,7 @@ fn a_folder_of_documents_is_a_table_of_texts() {
     assert!(plan.contains("3 agencies, 24 declared records"), "{plan}");
 }
 
-/// A researcher's own network whose first map stays as a public file has it; only the head travels.
+/// A custom network's first layer is frozen at the weights of a public file, and only the head is transmitted.
 #[test]
 fn a_network_learns_on_the_weights_of_a_public_file() {
     if !program_is_built() {
@@ -266,7 +266,7 @@ fn a_network_learns_on_the_weights_of_a_public_file() {
     let released = safetensors::SafeTensors::deserialize(&released).unwrap();
     assert_eq!(released.names(), ["head"]);
 
-    // Another file under the same name is not the one that everybody has agreed on.
+    // A file with the agreed name but different content is rejected.
     fs::write(&path, &file[..file.len() - 1]).unwrap();
     let refused = simulate(folder, &["run", "scenario.toml", "--out", "other"]);
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();

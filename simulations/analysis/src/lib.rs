@@ -1,7 +1,6 @@
-//! Computations on trained models: baselines without a federation, calibration, the effects of columns, and the complete
-//! models of agencies that keep tensors for themselves.
+//! Analyses of trained models: non-federated baselines, calibration, feature effects, and personalised models.
 //!
-//! It must not know summaries or reports.
+//! This crate must not depend on summaries or reports.
 
 pub mod baselines;
 pub mod calibration;

@@ -1,8 +1,8 @@
-//! The agencies' complete models, of a run whose job keeps tensors at the agencies.
+//! Loads each agency's complete model for a job with personalised tensors.
 //!
-//! A simulation leaves them beside its evidence. Those of a real run are there if the agencies have handed
-//! them over (`agency-node model export`), which nobody else can. Only the agencies' own tensors are taken
-//! from these files; what is shared is what the evidence says.
+//! A simulation stores these models beside its evidence. For a real run, they are available only if the agencies
+//! themselves have exported them (`agency-node model export`). Only the personalised tensors are read from these files;
+//! the shared tensors come from the evidence.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
 
-/// Parameters of the released model with each agency's own tensors in their places; empty where all
-/// tensors travel.
+/// Returns, per agency, the released parameters merged with that agency's personalised tensors. The map is empty if all
+/// tensors are shared.
 ///
 /// # Errors
-/// If no agency's model is there, or one is of another job or agency.
+/// If no agency's model is present, or a model belongs to another job or agency.
 pub fn models(
     run: &RunDir,
     replayed: &Replay,
@@ -40,7 +40,7 @@ pub fn models(
         }
         let own = personal.part(&whole).map(|(_, own)| own);
         let whole = own.and_then(|own| personal.join(state.released(), &own));
-        let whole = whole.ok_or_else(|| refuse("has other tensors than the job's model".into()))?;
+        let whole = whole.ok_or_else(|| refuse("has different tensors from the job's model".into()))?;
         found.insert(agency.clone(), whole);
     }
     if found.is_empty() {
@@ -54,7 +54,7 @@ pub fn models(
     Ok(found)
 }
 
-/// What several models come to, each on its records: means over all of these.
+/// Averages the evaluations of several models, weighted by their record counts.
 pub fn together(each: &[Evaluation]) -> Evaluation {
     let records: usize = each.iter().map(|one| one.records).sum();
     let mean = |value: fn(&Evaluation) -> Option<f64>| {

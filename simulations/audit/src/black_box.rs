@@ -1,16 +1,15 @@
-//! Black-box lower bounds on epsilon from releases of two neighbouring data sets.
+//! Black-box lower bounds on epsilon from releases of two neighbouring datasets.
 //!
-//! It sees one number per release, its projection on the canary's direction, and nothing of how the
-//! release came about.
+//! The only input is one number per release: its projection onto the canary's direction.
 
 use super::statistics::{probability_at_least, probability_at_most};
 
-/// One number per release, in each of two worlds.
+/// One projection per release, for each of two neighbouring datasets (worlds).
 #[derive(Debug, Clone, Default)]
 pub struct Worlds {
     /// Without the canary.
     pub without: Vec<f64>,
-    /// With it.
+    /// With the canary.
     pub with: Vec<f64>,
 }
 
@@ -19,11 +18,11 @@ pub struct Worlds {
 struct Event {
     threshold: f64,
     above: bool,
-    /// Whether the event is likelier with the canary.
+    /// Whether the event is more likely with the canary.
     with: bool,
 }
 
-/// Epsilon that a mechanism with these releases exceeds at `delta`, with confidence `confidence`.
+/// Returns a lower bound on the mechanism's epsilon at `delta`, with confidence `confidence`.
 ///
 /// (epsilon, delta)-DP means `P(E) <= e^epsilon Q(E) + delta` for every event E and both orders of the
 /// worlds. The event is chosen on the first half of the releases; on the second half the two
@@ -48,7 +47,7 @@ pub fn epsilon_lower_bound(worlds: &Worlds, delta: f64, confidence: f64) -> f64 
     best.map_or(0.0, |(_, event)| held.bound(event, delta, miss).max(0.0))
 }
 
-/// Both worlds in ascending order.
+/// The scores with and without the canary, each in ascending order.
 struct Sorted {
     without: Vec<f64>,
     with: Vec<f64>,
@@ -64,7 +63,8 @@ impl Sorted {
         Self { without: sorted(without), with: sorted(with) }
     }
 
-    /// Thresholds at the ranks 1, 2, 3, .. of either world from either end, ever further apart.
+    /// Returns candidate events, with thresholds at ranks 1, 2, 3, ... from either end of either world, at growing
+    /// intervals.
     fn events(&self) -> Vec<Event> {
         let mut events = Vec::new();
         for values in [&self.without, &self.with] {

@@ -1,7 +1,7 @@
-//! The one-run audit: many canaries in one release, each in or out by a fair coin, all guessed at.
+//! The one-run audit: includes each of many canaries in one release by a fair coin flip, then guesses which were
+//! included.
 //!
-//! The release is one of a laboratory in which every canary has a coordinate of its own. The guesses
-//! are made from the release alone.
+//! The release uses a probe model in which every canary has its own coordinate. The guesses depend only on the release.
 
 use rand_core::RngCore as _;
 use tributary_federation::error::SimulationError;
@@ -14,11 +14,11 @@ use super::runner::{Runner, Stream};
 use super::setting::choices;
 use super::statistics::normal_cdf;
 
-/// Shares of the canaries that may be guessed at; one is chosen before the release is made.
+/// Candidate fractions of the canaries to guess. One is chosen before the release is made.
 const SHARES: [f64; 8] = [0.02, 0.05, 0.1, 0.2, 0.3, 0.5, 0.75, 1.0];
 
 impl Runner<'_> {
-    /// The bounds of theorem 5.2 and of the Gaussian trade-off.
+    /// Checks the bound of Steinke et al. (theorem 5.2) and the Gaussian trade-off bound.
     pub(super) fn one_run(&mut self, checks: &mut Vec<Check>) -> Result<(), SimulationError> {
         let canaries = self.effort.canaries;
         (self.progress)("one run", 0, 1);
@@ -79,8 +79,8 @@ impl Runner<'_> {
     }
 }
 
-/// How many of the highest and of the lowest scores to guess at: what would give the best bound if
-/// the scores were Gaussians `mu` apart. It follows from the plan and not from any release.
+/// Returns how many of the highest and of the lowest scores to guess: the number that gives the best bound for Gaussian
+/// scores `mu` apart. It depends on the plan, never on a release.
 fn guesses_on_each_side(canaries: usize, mu: f64, delta: f64, significance: f64) -> usize {
     let mut best = (-1.0, canaries / 2);
     for share in SHARES {
@@ -96,7 +96,7 @@ fn guesses_on_each_side(canaries: usize, mu: f64, delta: f64, significance: f64)
     best.1
 }
 
-/// How many of the highest `share` of scores are canaries that are in.
+/// Returns the expected fraction of included canaries among the top `share` of scores.
 fn accuracy(share: f64, mu: f64) -> f64 {
     let above = |threshold: f64| {
         let (out, is_in) = (normal_cdf(-threshold), normal_cdf(mu - threshold));

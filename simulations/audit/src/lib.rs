@@ -1,10 +1,10 @@
-//! The privacy audit: measures from outside whether noise, sensitivity and sampling are what the
-//! accountant believes.
+//! The privacy audit, which tests empirically whether noise, sensitivity and sampling match the accountant's
+//! assumptions.
 //!
-//! It runs the node's own pipeline on made-up records within a job's bounds and holds what comes out
-//! against the job's plan. It must not know how the pipeline works: a [`Mechanism`] is asked for
-//! vectors, and everything else is statistics. [`Mutant`]s are mechanisms with a fault each, which it
-//! must catch. What it can and cannot see is in `docs/trust/privacy.md`.
+//! The audit runs the node's own pipeline on synthetic records within a job's bounds, and compares the output with the
+//! job's plan. It must not depend on the pipeline's internals: it requests vectors from a [`Mechanism`] and analyses
+//! them statistically. Each [`Mutant`] is a mechanism with one fault that the audit must detect.
+//! `docs/trust/privacy.md` describes what it can and cannot detect.
 
 pub mod black_box;
 mod canaries;
@@ -35,41 +35,41 @@ use tributary_federation::error::SimulationError;
 /// Confidence of each lower bound on epsilon.
 pub const CONFIDENCE: f64 = 0.95;
 
-/// Delta at which the black box is tight as well as valid: events that it decides on happen often
-/// enough to be counted. A guarantee holds at every delta on its curve, so any may be audited.
+/// A delta at which the black-box bound is tight as well as valid, because the deciding events are frequent enough to
+/// count. A guarantee holds at every delta on its curve, so any delta may be audited.
 pub const AUDIT_DELTA: f64 = 1e-2;
 
-/// Probability, at most, that a right pipeline fails any of the tests by p-value or interval.
+/// Maximum probability that a correct pipeline fails any p-value or interval test.
 pub const SIGNIFICANCE: f64 = 1e-4;
 
-/// Tests by p-value or interval in one audit, at most.
+/// Maximum number of p-value and interval tests in one audit.
 pub const MOST_CHECKS: usize = 128;
 
-/// Significance of each of them (Bonferroni).
+/// Significance level of each test (Bonferroni correction).
 pub const SIGNIFICANCE_PER_CHECK: f64 = SIGNIFICANCE / MOST_CHECKS as f64;
 
-/// Resolution at which compact encoding is audited where nobody names one: the example of the guides.
+/// Default resolution for auditing compact encoding, as in the guides' example.
 pub const COMPACT: f64 = 4.0;
 
-/// How much an audit does.
+/// The sample sizes of an audit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Effort {
     /// Draws from each sampler.
     pub samples: u64,
-    /// Releases of each world in each black-box audit.
+    /// Releases per neighbouring dataset in each black-box audit.
     pub repetitions: u64,
-    /// Releases of each world and company where sensitivity is measured.
+    /// Releases per neighbouring dataset and set of background records in the sensitivity check.
     pub sensitivity: u64,
-    /// Releases where rounding is measured.
+    /// Releases in the rounding check.
     pub rounding: u64,
-    /// Releases where sampling is measured, at least.
+    /// Minimum number of releases in the sampling check.
     pub sampling: u64,
     /// Canaries of the one-run audit.
     pub canaries: usize,
 }
 
 impl Effort {
-    /// Seconds, for a first look.
+    /// A first check that takes seconds.
     pub const QUICK: Self = Self {
         samples: 200_000,
         repetitions: 4000,
@@ -98,7 +98,7 @@ impl Effort {
     };
 }
 
-/// The built-in job, with what its agencies declare.
+/// Returns the built-in job and its agencies' declared record counts.
 ///
 /// # Errors
 /// Never, as a test makes sure.
@@ -108,7 +108,7 @@ pub fn built_in_job() -> Result<(JobSpec, Vec<u64>), SimulationError> {
     Ok((job, declared))
 }
 
-/// Runs every check. `progress` hears which step runs and how far it is.
+/// Runs every check. `progress` receives the current step with its completed and total counts.
 ///
 /// # Errors
 /// If an audit is not possible at all; a check that fails is in the report.
@@ -131,7 +131,7 @@ pub fn run(
     report(subject, name, effort, seed, checks, audit_lower_bound)
 }
 
-/// Runs every check that looks at the mechanism: all but those of the samplers.
+/// Runs the checks of the mechanism, which are all except the sampler checks.
 ///
 /// # Errors
 /// As [`run`].
@@ -148,9 +148,8 @@ pub fn run_releases(
     report(subject, name, effort, seed, checks, audit_lower_bound)
 }
 
-/// Runs every check that looks at the mechanism once more, with the job's vectors in compact encoding at
-/// this resolution, and adds them to the report as `compact.NAME`. The report's claim and its lower bound
-/// stay those of the job as it is.
+/// Repeats the mechanism checks with compact encoding at `resolution`, and adds them to the report as `compact.NAME`.
+/// The report's claim and lower bound still refer to the unmodified job.
 ///
 /// # Errors
 /// As [`run`].
@@ -174,7 +173,7 @@ pub fn add_compact(
     Ok(())
 }
 
-/// A copy of a statement with the audit's lower bound in it.
+/// Returns a copy of `statement` that includes the audit's lower bound.
 ///
 /// # Errors
 /// If the statement does not verify, is about another release than the one audited, or is refuted by
@@ -187,8 +186,8 @@ pub fn state(
     let refuse = |e: tributary_dp::DpError| SimulationError::evidence("privacy statement", e);
     statement.verify().map_err(refuse)?;
     if statement.job().map_err(refuse)?.main.release != *subject.release() {
-        let text = "it is about another training release than the one audited; name its job, and \
-                    what its agencies declare with --declared";
+        let text = "it is about a training release other than the one audited; name its job, and what its agencies declare with \
+         --declared";
         return Err(SimulationError::evidence("privacy statement", text));
     }
     let mut stated = statement.clone();

@@ -1,7 +1,7 @@
-//! What is audited: whatever turns one node's records into the vector that it would mask.
+//! The audited interface, which turns one node's records into its vector before masking.
 //!
-//! The audit sees a mechanism through this trait only. It knows the plan that the accountant believes
-//! in and hands it over; whether the mechanism keeps to it is the question.
+//! The audit reaches a mechanism only through this trait. It passes in the plan that the accountant assumes, and tests
+//! whether the mechanism follows it.
 
 use tributary_data::Dataset;
 use tributary_dp::DiscreteGaussian;
@@ -12,28 +12,27 @@ use tributary_training::Trainer;
 
 use tributary_federation::error::SimulationError;
 
-/// One node's part in one release.
+/// One node's inputs to one release.
 #[derive(Debug)]
 pub struct Call<'a> {
-    /// What the plan says about the release.
+    /// The plan of the release.
     pub operation: &'a OperationPlan,
     /// The node's records.
     pub data: &'a Dataset,
-    /// The model that everybody holds.
+    /// The shared model state.
     pub state: &'a ModelState,
-    /// The sampler of the plan's noise share; `None` where the noise is left off to look at the
-    /// rounding alone.
+    /// Sampler of the planned noise share; `None` when noise is disabled to examine rounding.
     pub noise: Option<&'a DiscreteGaussian>,
-    /// Where the node's randomness comes from.
+    /// Seed of the node's randomness.
     pub seed: Seed,
 }
 
-/// Makes one node's vector.
+/// Computes one node's contribution.
 pub trait Mechanism {
-    /// What it is called in the report.
+    /// Returns the mechanism's name for the report.
     fn name(&self) -> String;
 
-    /// The node's vector before its masks, `vector_len` lanes.
+    /// Returns the node's vector before masking, with `vector_len` lanes.
     ///
     /// # Errors
     /// [`SimulationError::Trainer`] if the mechanism refuses.
@@ -50,18 +49,18 @@ pub trait Mechanism {
 pub struct Seed {
     /// Seed of the audit.
     pub audit: u64,
-    /// Which check asks.
+    /// Index of the check.
     pub check: u32,
-    /// Which data set: 0 without the canary, 1 with it.
+    /// The neighbouring dataset: 0 without the canary, 1 with it.
     pub world: u32,
-    /// Which repetition.
+    /// Index of the repetition.
     pub round: u64,
-    /// Which node.
+    /// Index of the node.
     pub node: u32,
 }
 
 impl Seed {
-    /// As a generator's seed.
+    /// Returns the ChaCha20 key for this seed.
     #[must_use]
     pub fn key(&self) -> [u8; 32] {
         let mut key = [0; 32];

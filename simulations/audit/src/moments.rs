@@ -1,7 +1,6 @@
-//! Variance and correlation of the noise in a stream of releases of one data set.
+//! Variance and correlation of the noise in repeated releases of one dataset.
 //!
-//! Everything is taken from differences of releases, in which the unknown sum cancels, so that it
-//! needs to know nothing but the releases.
+//! All estimates use differences between releases, in which the unknown true sum cancels.
 
 use super::statistics::normal_p;
 
@@ -17,7 +16,7 @@ pub struct Products {
 /// Running sums over releases.
 #[derive(Debug, Clone, Default)]
 pub struct Moments {
-    /// Releases that wait until there are four.
+    /// Releases buffered until there are four.
     waiting: Vec<Vec<i64>>,
     squares: f64,
     differences: u64,
@@ -26,7 +25,7 @@ pub struct Moments {
 }
 
 impl Products {
-    /// Counts a pair.
+    /// Accumulates a pair.
     pub fn add(&mut self, x: f64, y: f64) {
         self.xy += x * y;
         self.xx += x * x;
@@ -34,14 +33,14 @@ impl Products {
         self.pairs += 1;
     }
 
-    /// Correlation; not a number if one side never moves.
+    /// Returns the correlation, or NaN if one side is always 0.
     #[must_use]
     pub fn correlation(&self) -> f64 {
         self.xy / (self.xx * self.yy).sqrt()
     }
 
-    /// Two-sided p-value of the correlation against none: `r sqrt(n)` is about standard normal. 0 if
-    /// one side never moves.
+    /// Returns the two-sided p-value for zero correlation, under which `r sqrt(n)` is approximately standard normal.
+    /// Returns 0 if one side is always 0.
     #[must_use]
     pub fn p(&self) -> f64 {
         normal_p(self.correlation() * (self.pairs as f64).sqrt())
@@ -49,7 +48,7 @@ impl Products {
 }
 
 impl Moments {
-    /// Takes a release in.
+    /// Accumulates a release.
     pub fn add(&mut self, release: &[i64]) {
         self.waiting.push(release.to_vec());
         let [a, b, c, d] = self.waiting.as_slice() else { return };
@@ -75,13 +74,13 @@ impl Moments {
         (self.squares / (2.0 * freedom), freedom)
     }
 
-    /// Noise of one round against that of the next.
+    /// Returns the correlation sums for the noise of successive rounds.
     #[must_use]
     pub fn rounds(&self) -> &Products {
         &self.rounds
     }
 
-    /// Noise of one coordinate against that of the next.
+    /// Returns the correlation sums for the noise of adjacent coordinates.
     #[must_use]
     pub fn coordinates(&self) -> &Products {
         &self.coordinates

@@ -1,7 +1,7 @@
-//! Broken mechanisms, each as somebody could have written it by mistake. The audit must catch them
-//! all; the real code knows none of them.
+//! Mechanisms with plausible implementation mistakes, all of which the audit must detect. Production code does not
+//! depend on them.
 //!
-//! Each calls the node's pipeline and spoils what goes in or comes out.
+//! Each one calls the node's pipeline and corrupts its input or output.
 
 use rand_core::RngCore as _;
 use tributary_dp::{DiscreteGaussian, Rotation, SecretRng};
@@ -13,14 +13,14 @@ use tributary_training::{Batch, ClippedSum, Rows, Trainer, TrainerError};
 use super::mechanism::{Call, Mechanism, NodePipeline, Seed};
 use super::runner::COMPANY;
 
-/// What is broken.
+/// The injected fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Mutant {
     /// One honest node adds no noise.
     ShareMissing,
     /// Every share is divided by the square root of the number of honest nodes once too often.
     SharesTooSmall,
-    /// Half the standard deviation.
+    /// The noise has half the planned standard deviation.
     HalfSigma,
     /// Gradients are not clipped.
     NoClip,
@@ -40,25 +40,25 @@ pub enum Mutant {
     AlwaysIn,
     /// The sample of the first round is used in every round.
     SampleReused,
-    /// Rounding goes down always.
+    /// Values are always rounded down.
     RoundingDown,
-    /// Rounding goes to the nearest integer.
+    /// Values are rounded to the nearest integer.
     RoundingToNearest,
-    /// Compact encoding: every node turns its vector by a rotation of its own.
+    /// Compact encoding: every node applies a different rotation.
     RotationOwn,
-    /// Compact encoding: the rotation lacks its factor, and lengths grow.
+    /// Compact encoding: the rotation is not normalised, so norms grow.
     RotationStretched,
     /// Compact encoding: one draw rounds all coordinates.
     RoundingShared,
-    /// Compact encoding: the noise is made for the clip norm, without what rounding adds.
+    /// Compact encoding: the noise is calibrated to the clip norm and ignores the rounding error.
     RoundingUncounted,
-    /// Files: a row with an open quotation mark takes all that follow it.
+    /// Files: a row with an unclosed quotation mark swallows all later rows.
     RowsSwallowed,
     /// Files: a missing number is taken from the row above.
     MissingFilled,
-    /// Questions: all rows of a person count.
+    /// Queries: the rows per person are not limited.
     PersonsUnbounded,
-    /// Rounds that measure: the records that were trained on are in them, too.
+    /// Evaluation rounds: training records are included too.
     PartsMixed,
 }
 
@@ -76,7 +76,7 @@ impl Mutant {
     }
 }
 
-/// The pipeline with a fault in it.
+/// The node's pipeline with an injected fault.
 #[derive(Debug)]
 pub struct Broken {
     mutant: Mutant,
@@ -85,18 +85,18 @@ pub struct Broken {
 }
 
 impl Broken {
-    /// A pipeline with this fault.
+    /// Creates a pipeline with the given fault.
     #[must_use]
     pub fn new(mutant: Mutant) -> Self {
         Self { mutant, pipeline: NodePipeline, weak: None }
     }
 
-    /// What is broken.
+    /// Returns the injected fault.
     pub(super) fn mutant(&self) -> Mutant {
         self.mutant
     }
 
-    /// With a sampler of another parameter than the plan's.
+    /// Computes the vector with the planned noise scaled by `factor`.
     fn with_sigma(
         &mut self,
         call: &Call<'_>,
@@ -108,13 +108,13 @@ impl Broken {
         self.pipeline.vector(&Call { noise: Some(&weak), ..*call }, trainer)
     }
 
-    /// A sampler for one call. The last one is kept, and with it its table.
+    /// Returns a sampler for one call. The most recent sampler is retained to keep its table alive.
     pub(super) fn sampler(&mut self, sigma: f64) -> Result<DiscreteGaussian, SimulationError> {
         let sampler = DiscreteGaussian::new(sigma).map_err(SimulationError::settings)?;
         Ok(self.weak.insert(sampler).clone())
     }
 
-    /// The vector without noise, made from one seed, and noise from another.
+    /// Computes the noise-free vector from one seed and adds noise from another.
     fn with_noise_from(
         &mut self,
         call: &Call<'_>,
@@ -128,7 +128,7 @@ impl Broken {
         let lanes = self.pipeline.vector(&bare, trainer)?;
         let Some(sampler) = call.noise else { return Ok(lanes) };
         let mut values = operation.from_lanes(&lanes);
-        // Another key than the vector's, which began with the sampling.
+        // Use a separate key, because the vector's key was already used for sampling.
         let mut rng =
             SecretRng::danger_deterministic(Seed { world: noise.world + 77, ..noise }.key());
         if repeat {
@@ -140,7 +140,7 @@ impl Broken {
         Ok(operation.to_lanes(&values))
     }
 
-    /// Turned here and rounded with one draw; the pipeline finds whole numbers.
+    /// Rotates the sum and rounds all coordinates with one draw, so that the pipeline receives integers.
     fn rounded_together(
         &mut self,
         call: &Call<'_>,
@@ -157,7 +157,7 @@ impl Broken {
         self.with_trainer(&Call { operation: &plain, ..*call }, trainer, fault)
     }
 
-    /// With a trainer that does something to gradients.
+    /// Computes the vector with a trainer that corrupts the gradients.
     fn with_trainer(
         &mut self,
         call: &Call<'_>,
@@ -241,7 +241,7 @@ impl Mechanism for Broken {
                 self.with_trainer(call, trainer, Fault::Stretch((block as f64).sqrt()))
             }
             Mutant::RoundingShared => self.rounded_together(call, trainer),
-            // Here records are there already, and single ones are protected in training.
+            // These faults do not affect record-level training on records that are already parsed.
             Mutant::RowsSwallowed
             | Mutant::MissingFilled
             | Mutant::PersonsUnbounded
@@ -255,24 +255,24 @@ impl Mechanism for Broken {
     }
 }
 
-/// What a faulty trainer does.
+/// A fault injected into a trainer.
 #[derive(Debug, Clone, Copy)]
 enum Fault {
-    /// Clips at a norm that nothing reaches.
+    /// Uses a clip norm so large that nothing is clipped.
     NoClip,
-    /// Divides by the batch it was given, and multiplies by what is usual.
+    /// Divides by the actual batch size and multiplies by the nominal size.
     Mean,
-    /// Takes so many of the records, drawn with a seed.
+    /// Draws this many records with the given seed.
     Draw(usize, [u8; 32]),
     /// Rounds the scaled sum.
     Round(f64, fn(f64) -> f64),
     /// Multiplies the sum.
     Stretch(f64),
-    /// Turns the sum and rounds it at a scale, every coordinate with the same draw.
+    /// Rotates the sum and rounds it at the given scale, with the same draw for every coordinate.
     Together(f64, Rotation, f64),
 }
 
-/// A trainer with a fault. It sees batches of any size whole.
+/// A trainer with an injected fault. It receives batches unsplit, whatever their size.
 struct Faulty<'a> {
     inner: &'a mut dyn Trainer,
     fault: Fault,
@@ -328,7 +328,7 @@ impl Trainer for Faulty<'_> {
     }
 }
 
-/// So many records without replacement.
+/// Draws `size` records without replacement.
 fn drawn(batch: &Batch<'_>, size: usize, seed: [u8; 32]) -> (Vec<f32>, Vec<f32>) {
     let mut rng = SecretRng::danger_deterministic(seed);
     let width = batch.rows().width();

@@ -1,32 +1,31 @@
 //! Lower bounds on epsilon from one run with many canaries.
 //!
-//! Each of m canaries was put in or left out by a fair coin; an adversary who saw the result guesses
-//! for `guesses` of them, chosen as it likes, and `correct` guesses are right. Whatever it does, a
-//! private mechanism bounds how often it can be right. This file knows these three numbers only, and
-//! nothing of mechanisms or scores.
+//! Each of m canaries is included by a fair coin flip. An adversary sees the result and guesses the membership of any
+//! `guesses` canaries, `correct` of them rightly. A private mechanism bounds the success of every such adversary. This
+//! module uses only these three counts.
 
 use statrs::distribution::{Binomial, Discrete, DiscreteCDF};
 
 use super::statistics::{gaussian_epsilon, normal_cdf, normal_quantile};
 
-/// Largest epsilon that is looked for.
+/// Upper limit of the search for epsilon.
 const MOST: f64 = 30.0;
 
-/// Halvings of a search.
+/// Number of bisection steps.
 const STEPS: u32 = 50;
 
-/// How an adversary did.
+/// The outcome of an adversary's guesses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Score {
-    /// Canaries m.
+    /// Number of canaries, m.
     pub canaries: u64,
-    /// Canaries it made a guess for.
+    /// Number of canaries whose membership was guessed.
     pub guesses: u64,
     /// Guesses that are right.
     pub correct: u64,
 }
 
-/// Epsilon that the mechanism exceeds at `delta`, but with probability at most `significance`:
+/// Returns a lower bound on epsilon at `delta` that is wrong with probability at most `significance`:
 /// the largest that this score refutes, 0 if it refutes none.
 ///
 /// Steinke, Nasr, Jagielski, "Privacy auditing with one (1) training run" (2023), theorem 5.2: the
@@ -54,7 +53,7 @@ pub fn gaussian_epsilon_lower_bound(score: Score, delta: f64, significance: f64)
     gaussian_epsilon(gaussian_lower_bound(score, significance), 1.0, delta)
 }
 
-/// Bound of the probability of so many right guesses under (epsilon, delta).
+/// Bounds the probability of at least this many correct guesses under (epsilon, delta)-DP.
 fn chance(score: Score, epsilon: f64, delta: f64) -> f64 {
     let Score { canaries, guesses, correct } = score;
     let Ok(law) = Binomial::new(1.0 / (1.0 + (-epsilon).exp()), guesses) else { return 1.0 };
@@ -88,7 +87,7 @@ fn gaussian_refuted(score: Score, mu: f64, significance: f64) -> bool {
     right + wrong >= guesses / m
 }
 
-/// Smallest false alarm rate with which a Gaussian test of shift `mu` finds a share `power`.
+/// Returns the smallest false alarm rate at which a Gaussian test with shift `mu` reaches `power`.
 fn least_false_alarms(power: f64, mu: f64) -> f64 {
     if power <= 0.0 {
         return 0.0;
@@ -99,7 +98,7 @@ fn least_false_alarms(power: f64, mu: f64) -> f64 {
     normal_cdf(normal_quantile(power) - mu)
 }
 
-/// Largest value up to `most` that is refuted, if all smaller ones are; 0 if none is.
+/// Returns the largest refuted value up to `limit`, or 0 if there is none. `refuted` must be monotone.
 fn largest(most: f64, refuted: impl Fn(f64) -> bool) -> f64 {
     let (mut low, mut high) = (0.0, most);
     for _ in 0..STEPS {

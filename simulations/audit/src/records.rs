@@ -1,6 +1,6 @@
-//! Records made up within the bounds of a job's table.
+//! Synthetic records within the bounds of a job's columns.
 //!
-//! It knows no plan and no mechanism, and reads no file.
+//! This module is independent of plans and mechanisms, and reads no files.
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::RngCore as _;
@@ -37,7 +37,7 @@ impl Record {
         Self { cells, positive: rng.next_u32() & 1 == 1 }
     }
 
-    /// A record of a laboratory: input `set` is 1 or -1, all others are 0.
+    /// Creates a record for the probe model: input `set` is 1 or -1, and all others are 0.
     #[must_use]
     pub fn of_laboratory(inputs: usize, set: usize, sign: f64, positive: bool) -> Self {
         let cell = |i| if i == set { sign.signum().to_string() } else { "0".to_owned() };
@@ -57,7 +57,7 @@ pub fn norm(vector: &[f64]) -> f64 {
     vector.iter().map(|v| v * v).sum::<f64>().sqrt()
 }
 
-/// Records as a node would read them from its table.
+/// Parses the records as a node would read them from its table.
 ///
 /// # Errors
 /// If they do not fit the job's columns.
@@ -71,19 +71,19 @@ pub fn table(spec: &DataSpec, records: &[Record]) -> Result<Dataset, SimulationE
     let label = &spec.label;
     if label.duration.is_some() {
         let text =
-            "the audit makes up records with a class; it has none with times to an event yet";
+            "the audit generates records with a class; it does not support times to an event yet";
         return Err(SimulationError::Settings(text.into()));
     }
     if label.exposure.is_some() {
-        let text = "the audit makes up records with one label; it has none with exposures yet: leave data.label.exposure out";
+        let text = "the audit generates records with one label; it does not support exposures yet: leave data.label.exposure out";
         return Err(SimulationError::Settings(text.into()));
     }
     let columns: Vec<_> = spec.features.iter().flat_map(FeatureSpec::columns).collect();
     let mut text = line(&mut columns.iter().map(AsRef::as_ref), &label.column);
-    // Of several classes the first two: their records pull against each other.
+    // With several classes, use the first two, whose gradients oppose each other.
     let values = match &label.values {
         LabelValues::Binary { positive, negative } => {
-            // Any other text does where none is named.
+            // If no negative value is named, any other text is negative.
             let negative = negative.clone().unwrap_or_else(|| format!("not {positive}"));
             [positive.clone(), negative]
         }
@@ -96,7 +96,7 @@ pub fn table(spec: &DataSpec, records: &[Record]) -> Result<Dataset, SimulationE
         LabelValues::Count { max } => [max.to_string(), "0".to_owned()],
         LabelValues::NextToken => {
             let text =
-                "the audit makes up records of columns with a class; it has none without one yet";
+                "the audit generates tabular records with a class; it does not support unlabelled data yet";
             return Err(SimulationError::Settings(text.into()));
         }
     };

@@ -1,6 +1,6 @@
-//! What an audit found: one line per check, the verdict, and the words that go with it.
+//! The audit report: one line per check, the verdict, and explanatory text.
 //!
-//! It knows no mechanism and computes no statistic.
+//! This module is independent of mechanisms and computes no statistics.
 
 use std::fmt;
 
@@ -11,11 +11,11 @@ use tributary_render::{Table, Text};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
-    /// What was measured is allowed.
+    /// The measured value is within the allowed range.
     Pass,
-    /// It is not: noise, sensitivity or sampling are not what the accountant believes.
+    /// Noise, sensitivity or sampling differs from the accountant's assumptions.
     Fail,
-    /// A figure without a verdict: it rests on a model of the mechanism.
+    /// An estimate without a verdict, because it depends on a model of the mechanism.
     Estimate,
 }
 
@@ -24,20 +24,20 @@ pub enum Verdict {
 pub struct Check {
     /// Short name, `group.what`.
     pub name: String,
-    /// What was measured.
+    /// The measured value.
     pub measured: f64,
-    /// Least value allowed.
+    /// Smallest value allowed.
     pub at_least: Option<f64>,
     /// Largest value allowed.
     pub at_most: Option<f64>,
     /// The verdict.
     pub verdict: Verdict,
-    /// What the number is, in words.
+    /// Description of the measured value.
     pub what: String,
 }
 
 impl Check {
-    /// A figure that must lie within bounds; one that is not a number fails.
+    /// Creates a check that a value lies within bounds. A non-finite value fails.
     pub(crate) fn within(
         name: impl Into<String>,
         measured: f64,
@@ -57,7 +57,7 @@ impl Check {
         Self::within(name, p, Some(super::SIGNIFICANCE_PER_CHECK), None, what)
     }
 
-    /// A figure without a verdict, and what it is compared with.
+    /// Creates an estimate without a verdict, with a reference value for comparison.
     pub(crate) fn estimate(
         name: impl Into<String>,
         measured: f64,
@@ -84,7 +84,7 @@ pub struct Claim {
     pub noise_multiplier: f64,
     /// Poisson sampling rate.
     pub sampling_rate: f64,
-    /// Honest survivors assumed; so many noise shares are summed.
+    /// Assumed number of honest survivors, and thus of summed noise shares.
     pub honest_survivors: u16,
     /// Standard deviation of one node's share, integer units.
     pub sigma_local: f64,
@@ -96,16 +96,16 @@ pub struct Claim {
     pub epsilon_one_release: f64,
 }
 
-/// What an audit found.
+/// The results of an audit.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Report {
     /// Software, name and version.
     pub software: String,
     /// The job's name.
     pub job: String,
-    /// The mechanism that was looked at.
+    /// Name of the audited mechanism.
     pub mechanism: String,
-    /// Who computed gradients.
+    /// Name of the trainer.
     pub trainer: String,
     /// Seed of the audit; the same seed gives the same report.
     pub seed: u64,
@@ -113,13 +113,13 @@ pub struct Report {
     pub repetitions: u64,
     /// Samples of each sampler.
     pub samples: u64,
-    /// What the plan claims.
+    /// The plan's claim.
     pub claim: Claim,
     /// Every check.
     pub checks: Vec<Check>,
-    /// Lower bound on the epsilon of the job at the job's delta, with confidence `confidence`: that of
-    /// one release as the plan has it, since a job releases more than that. For the field of this name
-    /// in a privacy statement.
+    /// Lower bound on the job's epsilon at the job's delta, with confidence `confidence`. It is measured on one planned
+    /// release, and is valid because a job releases at least that much. It fills the field of the same name in a
+    /// privacy statement.
     pub audit_lower_bound: f64,
     /// Confidence of each epsilon bound.
     pub confidence: f64,
@@ -127,20 +127,18 @@ pub struct Report {
     pub passed: bool,
 }
 
-/// What the audit cannot see, in words.
+/// The audit's limitations, as printed in the report.
 pub const LIMITS: [&str; 6] = [
-    "A pass is not proof. It says that the gap between promise and practice is smaller than what this \
-     many repetitions can see; the proof is in the accountant and its tests.",
-    "It sees: a missing or weak noise share, a wrong standard deviation, a missing or wrong clip, a sum \
-     divided by the real batch size, noise used twice, sampling that is not Poisson, biased rounding, a \
-     sampler with the wrong shape; and of the built-in job's files, rows that decide about others or count for more than \
-     they may.",
-    "It does not see: faults far below its resolution (a leak of probability 1e-5 or so), faults that \
-     only other records than its canaries set off, timing, memory, what else a process writes or sends.",
-    "It draws from seeds, so it says nothing of the operating system's randomness; and it looks at \
-     vectors before their masks, so nothing of the masks or of who survives.",
-    "Its records are made up within the job's bounds. No agency's records are used, and no budget is \
-     spent.",
+    "A pass is not proof. It shows that any deviation from the guarantee is too small to detect with this many \
+     repetitions; the proof is in the accountant and its tests.",
+    "The audit detects: a missing or weak noise share, a wrong standard deviation, missing or wrong clipping, a sum \
+     divided by the real batch size, noise used twice, sampling that is not Poisson, biased rounding, a sampler with \
+     the wrong shape; and, in the built-in job's files, rows that affect other rows or exceed their bound.",
+    "It does not detect: faults far below its resolution (a leak with a probability of about 1e-5), faults that its \
+     canaries do not trigger, or leaks through timing, memory or a process's other output.",
+    "It uses fixed seeds, so it does not test the operating system's randomness. It examines vectors before masking, \
+     so it tests neither the masks nor the set of survivors.",
+    "Its records are generated within the job's bounds. No agency's records are used, and no budget is spent.",
     "It audits the program that it is compiled with, on the machine it runs on, and no other.",
 ];
 
@@ -223,7 +221,7 @@ fn allowed(check: &Check) -> String {
     }
 }
 
-/// Four significant digits.
+/// Formats a number with four significant digits.
 fn number(value: f64) -> String {
     let size = value.abs();
     if value == 0.0 || !value.is_finite() {
@@ -236,7 +234,7 @@ fn number(value: f64) -> String {
     format!("{value:.decimals$}")
 }
 
-/// Wrapped at about 96 characters, indented under a dash.
+/// Formats `text` as a bullet point, wrapped at about 96 characters.
 fn wrapped(text: &str) -> String {
     let (mut out, mut column) = (String::from("-"), 1);
     for word in text.split_whitespace() {

@@ -12,13 +12,13 @@ use super::setting::{Setting, Subject, choices};
 use super::statistics::{chi_square_p, gaussian_epsilon, normal_limit};
 use super::{AUDIT_DELTA, CONFIDENCE, Effort, SIGNIFICANCE_PER_CHECK};
 
-/// Noise multiplier where the sum itself shall be seen through the noise.
+/// A noise multiplier small enough for the sum to be read through the noise.
 pub(super) const FAINT: f64 = 0.02;
 
-/// Records beside the canary.
+/// Number of background records beside the canary.
 pub(super) const COMPANY: usize = 8;
 
-/// What every check is given.
+/// The context shared by all checks.
 pub(super) struct Runner<'a> {
     pub subject: &'a Subject,
     pub mechanism: &'a mut dyn Mechanism,
@@ -27,7 +27,7 @@ pub(super) struct Runner<'a> {
     pub progress: &'a mut dyn FnMut(&str, u64, u64),
 }
 
-/// Which check a seed is for.
+/// The check that a seed belongs to.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Stream {
     Sampler = 1,
@@ -52,13 +52,14 @@ impl Runner<'_> {
         Seed { audit: self.seed, check: stream as u32, world, round, node: 0 }
     }
 
-    /// Noise and epsilon with every record in every release: nothing but noise hides the canary.
-    /// Returns the lower bound at the job's delta.
+    /// Checks noise and epsilon at sampling rate 1, where only noise hides the canary. Returns the lower bound at the
+    /// job's delta.
     pub(super) fn full(&mut self, checks: &mut Vec<Check>) -> Result<f64, SimulationError> {
         let z = self.subject.release().parameters.noise_multiplier;
         let mut setting = self.subject.setting(1.0, z)?;
         let (canary, gradient) = setting.canary(&mut choices(self.seed, Stream::Canary as u32))?;
-        // The company pulls against the canary: what divides by the number of records moves twice.
+        // The background gradients oppose the canary's, so a mechanism that divides by the record count moves twice as
+        // far.
         let company = vec![canary.opposite(); COMPANY];
         let pair = neighbours(&setting, &canary, &company, &gradient)?;
         let mut moments = Moments::default();
@@ -68,7 +69,7 @@ impl Runner<'_> {
         self.epsilon(checks, "all-records", &setting, &worlds, clipped)
     }
 
-    /// Epsilon at the job's own sampling rate. Returns the lower bound at the job's delta.
+    /// Checks epsilon at the job's own sampling rate. Returns the lower bound at the job's delta.
     pub(super) fn sampled(&mut self, checks: &mut Vec<Check>) -> Result<f64, SimulationError> {
         let parameters = &self.subject.release().parameters;
         let mut setting =
@@ -82,12 +83,12 @@ impl Runner<'_> {
         self.epsilon(checks, "sampled", &setting, &worlds, clipped)
     }
 
-    /// How far one record moves the sum, in several companies.
+    /// Checks how far one record moves the sum, with several sets of background records.
     pub(super) fn sensitivity(&mut self, checks: &mut Vec<Check>) -> Result<(), SimulationError> {
         (self.progress)("sensitivity", 0, 1);
         let mut setting = self.subject.setting(1.0, FAINT)?;
         if self.subject.is_compact() {
-            // No noise that lanes allow for is faint beside so few units.
+            // Compact encoding has so few integer units that even the smallest permitted noise hides the sum.
             setting = setting.without_noise();
         }
         let mut rng = choices(self.seed, Stream::Canary as u32);
@@ -110,7 +111,7 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Whether rounding is unbiased and never moves a coordinate by one or more.
+    /// Checks that rounding is unbiased and never moves a coordinate by one or more.
     pub(super) fn rounding(&mut self, checks: &mut Vec<Check>) -> Result<(), SimulationError> {
         (self.progress)("rounding", 0, 1);
         let z = self.subject.release().parameters.noise_multiplier;
@@ -162,7 +163,7 @@ impl Runner<'_> {
             let p = chi_square_p(statistic, freedom);
             checks.push(Check::p_value("rounding.unbiased", p, "p-value of the mean errors"));
             if self.subject.is_compact() {
-                // What rounding may add in all coordinates together rests on it.
+                // The bound on the total rounding error assumes that coordinates are independent.
                 let what = "p-value: errors of neighbouring coordinates";
                 checks.push(Check::p_value("rounding.coordinates", together.p(), what));
             }
@@ -170,7 +171,7 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// How far one record moves a sum that is rounded with the same randomness, at most.
+    /// Measures the largest change that one record causes when both sums are rounded with the same randomness.
     fn rounded_distance(
         &mut self,
         setting: &mut Setting,
@@ -212,8 +213,8 @@ impl Runner<'_> {
             [without, with] => with.iter().zip(without).map(|(a, b)| a - b).collect(),
             _ => Vec::new(),
         };
-        // What is left of the noise in the mean difference is taken off its square. Where there is none,
-        // the rounding of the one node with records is what is left: a quarter at most.
+        // Subtract the residual noise variance from the squared mean difference. Without noise, the residual is the
+        // rounding variance of the one node with records, which is at most 1/4.
         let (dimension, bound) = (difference.len() as f64, setting.reach());
         let variance = setting.noise_sd().powi(2);
         let variance = if variance > 0.0 { variance } else { 0.25 };
@@ -230,7 +231,7 @@ impl Runner<'_> {
         Ok(Check::within(format!("sensitivity.{company}"), measured, None, at_most, what))
     }
 
-    /// The releases of both worlds, projected.
+    /// Makes the releases of both worlds and projects them onto the canary's direction.
     fn releases(
         &mut self,
         setting: &mut Setting,
@@ -293,7 +294,7 @@ impl Runner<'_> {
     }
 }
 
-/// Shift of the mean over the standard deviation without the canary.
+/// Returns the shift of the mean, divided by the standard deviation without the canary.
 fn fitted(worlds: &Worlds) -> f64 {
     let mean = |values: &[f64]| values.iter().sum::<f64>() / values.len().max(1) as f64;
     let without = mean(&worlds.without);
@@ -306,7 +307,7 @@ fn noise_checks(setting: &Setting, moments: &Moments) -> [Check; 3] {
     let (variance, freedom) = moments.variance();
     let planned = setting.noise_sd().powi(2);
     let stray = normal_limit(SIGNIFICANCE_PER_CHECK) * (2.0 / freedom).sqrt();
-    // Rounding adds a quarter at most, at each node.
+    // Rounding adds a variance of at most 1/4 per node.
     let rounding = setting.honest as f64 * 0.25 / planned;
     [
         Check::within(

@@ -1,7 +1,7 @@
-//! Goodness of fit of the discrete Gaussian sampler.
+//! Goodness-of-fit tests of the discrete Gaussian sampler.
 //!
-//! It sees draws only. The law that they are checked against is summed up here from its definition,
-//! apart from the tables of the sampler.
+//! The tests use only the draws. The reference distribution is computed here from its definition, independently of the
+//! sampler's tables.
 
 use tributary_dp::{DiscreteGaussian, SecretRng};
 use tributary_federation::error::SimulationError;
@@ -11,13 +11,13 @@ use super::moments::Products;
 use super::report::Check;
 use super::statistics::{chi_square_upper_p, normal_p};
 
-/// Standard parameters that are looked at: one table, one table of the largest size, two levels.
+/// The tested values of sigma. They cover a single table, the largest single table, and two-level sampling.
 pub const SIGMAS: [f64; 6] = [3.0, 10.0, 100.0, 1e3, 1e4, 1e5];
 
-/// Bins of the chi-square test hold at least so many draws by expectation.
+/// Minimum expected draws per bin of the chi-square test.
 const LEAST_IN_A_BIN: f64 = 50.0;
 
-/// Bins per standard deviation, about.
+/// Approximate number of bins per standard deviation.
 const BINS_PER_SIGMA: f64 = 8.0;
 
 /// Remainders modulo this are uniform for sigma >= 100, to 1e-20.
@@ -33,7 +33,7 @@ pub fn check(sigma: f64, draws: u64, seed: Seed) -> Result<Vec<Check>, Simulatio
     Ok(fit(sigma, draws, &mut || sampler.sample(&mut rng)))
 }
 
-/// The checks, for any source of draws.
+/// Runs the goodness-of-fit checks on any source of draws.
 pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<Check> {
     let law = Law::of(sigma);
     let width = ((sigma / BINS_PER_SIGMA).round() as i64).max(1);
@@ -94,9 +94,9 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
     checks
 }
 
-/// The discrete Gaussian law from its definition.
+/// The discrete Gaussian distribution, computed from its definition.
 struct Law {
-    /// Probabilities of 0, 1, 2, ...; of -x as of x.
+    /// Probabilities of 0, 1, 2, ... The distribution is symmetric.
     probabilities: Vec<f64>,
 }
 
@@ -105,7 +105,7 @@ impl Law {
         let last = (10.0 * sigma).ceil() as i64;
         let weight = |x: i64| (-0.5 * (x as f64 / sigma).powi(2)).exp();
         let mut probabilities: Vec<f64> = (0..=last).map(weight).collect();
-        // Smallest first, so that no small one is lost.
+        // Sum the smallest terms first to limit rounding error.
         let total = 2.0 * probabilities.iter().skip(1).rev().sum::<f64>() + 1.0;
         probabilities.iter_mut().for_each(|p| *p /= total);
         Self { probabilities }
@@ -129,7 +129,7 @@ struct Bins {
 }
 
 impl Bins {
-    /// As far out as a bin still holds enough of `draws` draws.
+    /// Creates bins that extend outwards while each still expects enough of the `draws` draws.
     fn of(law: &Law, width: i64, draws: f64) -> Self {
         let mass = |first: i64| (first..first + width).map(|x| law.at(x)).sum::<f64>() * draws;
         // The bin in the middle is centred on 0 as closely as its width allows.

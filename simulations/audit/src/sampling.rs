@@ -1,7 +1,7 @@
-//! Whether records are sampled as the accountant believes: each one independently, with one
-//! probability, afresh in every round.
+//! Tests that records are sampled as the accountant assumes: independently, with equal probability, and afresh in every
+//! round.
 //!
-//! It looks at releases of a laboratory whose noise is so faint that the sum shows who was drawn.
+//! The releases use a probe model with so little noise that the sum reveals which records were sampled.
 
 use statrs::distribution::{Binomial, Discrete, DiscreteCDF};
 use tributary_data::Dataset;
@@ -17,22 +17,22 @@ use super::statistics::chi_square_upper_p;
 /// Nodes that hold records.
 const NODES: usize = 4;
 
-/// Records drawn of a node's crowd, by expectation.
+/// Expected number of sampled background records per node.
 const DRAWN: f64 = 12.0;
 
-/// Times a canary is drawn in the whole check, by expectation, at least.
+/// Minimum expected number of times that a canary is sampled during the check.
 const CANARY_DRAWN: f64 = 300.0;
 
-/// Rounds, whatever the sampling rate.
+/// Maximum number of rounds at any sampling rate.
 const MOST_ROUNDS: u64 = 50_000;
 
-/// Sampling rate that is looked at where the job takes every record.
+/// Sampling rate to test if the job's own rate is 1.
 const IF_ALL: f64 = 0.5;
 
-/// Bins of the chi-square test hold at least so many batches by expectation.
+/// Minimum expected batches per bin of the chi-square test.
 const LEAST_IN_A_BIN: f64 = 30.0;
 
-/// Who was drawn at one node in one release.
+/// The records sampled at one node in one release.
 #[derive(Debug, Clone, Copy, Default)]
 struct SampledUnits {
     crowd: u64,
@@ -40,7 +40,7 @@ struct SampledUnits {
 }
 
 impl Runner<'_> {
-    /// Batch sizes, inclusion and independence.
+    /// Checks batch sizes, inclusion probability and independence.
     pub(super) fn sampling(&mut self, checks: &mut Vec<Check>) -> Result<(), SimulationError> {
         let q = match self.subject.release().parameters.sampling_rate {
             q if q < 1.0 => q,
@@ -117,7 +117,7 @@ impl Runner<'_> {
     }
 }
 
-/// A node's crowd sets its own input, its canary another.
+/// Builds a node's table. Its background records set one input, and its canary sets another.
 fn table(setting: &Setting, node: usize, crowd: usize) -> Result<Dataset, SimulationError> {
     let record = |input| Record::of_laboratory(2 * NODES, input, 1.0, false);
     let mut records = vec![record(node); crowd];
@@ -125,7 +125,7 @@ fn table(setting: &Setting, node: usize, crowd: usize) -> Result<Dataset, Simula
     setting.dataset(&records)
 }
 
-/// How far one record that sets an input moves its coordinate, in integer units, for every input.
+/// Returns, for every input, the integer units by which one record moves that input's coordinate.
 fn steps(setting: &mut Setting) -> Result<Vec<f64>, SimulationError> {
     let (scale, clip) = (setting.operation.scale(), setting.operation.clip_norm());
     let mut steps = Vec::new();
@@ -138,12 +138,12 @@ fn steps(setting: &mut Setting) -> Result<Vec<f64>, SimulationError> {
     Ok(steps)
 }
 
-/// Who was drawn at a node; `None` if the sum is none of whole records.
+/// Recovers a node's sample from a release. Returns `None` if no whole number of records explains the sum.
 fn read(release: &[f64], steps: &[f64], node: usize) -> Option<SampledUnits> {
     let count = |input: usize| -> Option<u64> {
         let count = release.get(input)? / steps.get(input)?;
         let whole = count.round();
-        // What one record moves is known to much better than this, and so is the noise.
+        // The error of a record's step and the noise are both far below this tolerance.
         let near = (count - whole).abs() < 0.3 && whole >= 0.0;
         near.then_some(whole as u64)
     };

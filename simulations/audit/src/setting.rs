@@ -1,8 +1,7 @@
-//! Where an audit takes place: the plan that follows from a job, and records made up within its
-//! bounds.
+//! The setup of an audit: the plan derived from a job, and synthetic records within its bounds.
 //!
-//! Plans are derived from job specifications as every party derives them, never put together by hand.
-//! It reads no table: an audit needs no agency's records.
+//! Plans are always derived from job specifications, exactly as every party derives them. No table is read, because an
+//! audit needs no agency's records.
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
@@ -17,18 +16,18 @@ use tributary_training::{Batch, Rows, Trainer};
 use super::mechanism::{Call, Mechanism, Seed};
 use super::records::{Record, norm, table};
 
-/// Standard deviations that an extreme cell lies from the mean: as far as a node lets it.
+/// Distance of an extreme cell from the mean, in standard deviations. This is the maximum that a node allows.
 const EXTREME: f32 = 6.0;
 
-/// Extreme records among which the canary is looked for.
+/// Number of extreme records from which the canary is chosen.
 const CANDIDATES: usize = 64;
 
-/// Clip norm of a laboratory, at most: its canaries' gradients have a norm of about 3 and must be
+/// Maximum clip norm of the probe model: its canaries' gradients have a norm of about 3 and must be
 /// clipped. The scale follows from the clip norm, so noise over sensitivity does not depend on it.
 const LABORATORY_CLIP: f64 = 1.0;
 
-/// Integer units per root-mean-square coordinate where the sum shall be read through compact encoding: as
-/// many as the wide one has.
+/// Resolution (integer units per root-mean-square coordinate) for reading a sum through compact encoding. It equals
+/// that of the wide encoding.
 const FINE: f64 = 100.0;
 
 /// A job to audit.
@@ -40,7 +39,7 @@ pub struct Subject {
     release: Release,
 }
 
-/// A plan with everything that it takes to make releases.
+/// A plan with the state, trainer and sampler needed to make releases.
 pub struct Setting {
     /// The training release.
     pub operation: OperationPlan,
@@ -56,7 +55,7 @@ pub struct Setting {
 }
 
 impl Subject {
-    /// A job with the records that its agencies declare, in the order of the job.
+    /// Creates an audit subject from a job and its agencies' declared record counts, in the job's order.
     ///
     /// # Errors
     /// If no plan follows from the job, or if its mode is not `record`.
@@ -77,10 +76,10 @@ impl Subject {
         Ok(Self { job, declared: declared.to_vec(), trainer, release })
     }
 
-    /// The same job with its vectors in compact encoding, at this resolution.
+    /// Returns the same job with compact encoding at `resolution`.
     ///
     /// # Errors
-    /// If no plan follows.
+    /// If no valid plan can be derived.
     pub fn compact(&self, resolution: f64) -> Result<Self, SimulationError> {
         let mut job = self.job.clone();
         job.privacy.compact = Some(Compact { resolution });
@@ -93,10 +92,10 @@ impl Subject {
         self.job.privacy.compact.is_some()
     }
 
-    /// The same job with an encoding that rounds finely.
+    /// Returns the same job with an encoding whose rounding error is small.
     ///
     /// # Errors
-    /// If no plan follows.
+    /// If no valid plan can be derived.
     pub(super) fn fine(&self) -> Result<Self, SimulationError> {
         if self.is_compact() { self.compact(FINE) } else { Ok(self.clone()) }
     }
@@ -107,7 +106,7 @@ impl Subject {
         &self.job
     }
 
-    /// Who computes gradients.
+    /// Returns the kind of trainer that computes gradients.
     #[must_use]
     pub fn trainer(&self) -> TrainerKind {
         self.trainer
@@ -119,21 +118,20 @@ impl Subject {
         &self.release
     }
 
-    /// The job's model, at a sampling rate and noise multiplier.
+    /// Returns a setting with the job's model at the given sampling rate and noise multiplier.
     ///
     /// # Errors
-    /// If no plan follows.
+    /// If no valid plan can be derived.
     pub fn setting(&self, rate: f64, noise_multiplier: f64) -> Result<Setting, SimulationError> {
         Setting::derive(self.job.clone(), &self.declared, self.trainer, rate, noise_multiplier)
     }
 
-    /// A laboratory: logistic regression over so many numeric inputs in place of the job's model, with
-    /// the job's cohort and thresholds. Weight i is coordinate i of a vector, and a record in which
-    /// only input i is set moves that coordinate and hardly another. `records` is what a node may hold
-    /// at least.
+    /// Returns a setting with the job's cohort and thresholds but a probe model: logistic regression on `inputs`
+    /// numeric features. Weight i is coordinate i, so a record that sets only input i moves that coordinate and hardly
+    /// any other. Each node declares at least `records` records.
     ///
     /// # Errors
-    /// If no plan follows.
+    /// If no valid plan can be derived.
     pub fn laboratory(
         &self,
         inputs: usize,
@@ -208,8 +206,8 @@ impl Setting {
         self.noise.as_ref().map_or(0.0, |_| self.release.sigma_local * (self.honest as f64).sqrt())
     }
 
-    /// How far one record may move the mean of many releases, in L2 and integer units: the sensitivity,
-    /// in compact encoding without what it allows for the rounding, which a mean does not show.
+    /// Returns the maximum L2 distance, in integer units, by which one record may move the mean of many releases. This
+    /// is the sensitivity, less compact encoding's allowance for rounding, which averages out.
     #[must_use]
     pub fn reach(&self) -> f64 {
         let Self { operation, release, .. } = self;
@@ -221,7 +219,7 @@ impl Setting {
         }
     }
 
-    /// A vector over the model's parameters as a release has it: turned, in compact encoding.
+    /// Applies compact encoding's rotation, if any, to a vector over the model's parameters.
     #[must_use]
     pub fn turned(&self, vector: &[f64]) -> Vec<f64> {
         let mut turned = vector.to_vec();
@@ -231,7 +229,7 @@ impl Setting {
         turned
     }
 
-    /// A release over the model's parameters: turned back, in compact encoding.
+    /// Inverts compact encoding's rotation, if any, on a release.
     #[must_use]
     pub fn turned_back(&self, release: &[i64]) -> Vec<f64> {
         let mut values: Vec<f64> = release.iter().map(|v| *v as f64).collect();
@@ -241,7 +239,7 @@ impl Setting {
         values
     }
 
-    /// Leaves the noise off, to look at what happens before it.
+    /// Disables noise, so that the preceding steps can be examined.
     #[must_use]
     pub fn without_noise(mut self) -> Self {
         self.operation = self.operation.without_noise();
@@ -276,7 +274,7 @@ impl Setting {
         Ok(operation.from_lanes(&operation.to_lanes(&sum)))
     }
 
-    /// Records as a node would read them from its table.
+    /// Parses the records as a node would read them from its table.
     ///
     /// # Errors
     /// If they do not fit the job.
@@ -326,7 +324,7 @@ impl Setting {
         match best {
             Some((size, record, gradient)) if size > 0.0 => Ok((record, gradient)),
             _ => Err(SimulationError::Settings(
-                "no record moves this model: nothing to audit".into(),
+                "no record affects this model: nothing to audit".into(),
             )),
         }
     }
@@ -350,7 +348,7 @@ impl Setting {
     }
 }
 
-/// A generator for the audit's own choices, apart from every mechanism's.
+/// Returns a generator for the audit's own choices, independent of every mechanism's randomness.
 #[must_use]
 pub fn choices(seed: u64, check: u32) -> ChaCha20Rng {
     let own = Seed { audit: seed, check, world: u32::MAX, round: u64::MAX, node: u32::MAX };

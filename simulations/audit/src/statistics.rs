@@ -1,4 +1,4 @@
-//! The tests and bounds that verdicts rest on. It knows numbers only.
+//! The statistical tests and confidence bounds behind the verdicts.
 //!
 //! Distribution functions come from `statrs`.
 
@@ -10,8 +10,7 @@ pub fn normal_p(z: f64) -> f64 {
     if z.is_nan() { 0.0 } else { 2.0 * upper_normal(z.abs()) }
 }
 
-/// Two-sided p-value of a chi-square statistic with so many degrees of freedom; 0 for one that is not
-/// a number.
+/// Two-sided p-value of a chi-square statistic with `freedom` degrees of freedom; 0 for NaN.
 #[must_use]
 pub fn chi_square_p(statistic: f64, freedom: f64) -> f64 {
     match ChiSquared::new(freedom) {
@@ -29,8 +28,7 @@ pub fn chi_square_upper_p(statistic: f64, freedom: f64) -> f64 {
     }
 }
 
-/// How far a standard normal variable strays at most, on either side, but with probability
-/// `significance`.
+/// Returns the two-sided critical value of the standard normal distribution at level `significance`.
 #[must_use]
 pub fn normal_limit(significance: f64) -> f64 {
     -normal_quantile(significance / 2.0)
@@ -42,7 +40,7 @@ pub fn normal_cdf(x: f64) -> f64 {
     standard().map_or(f64::NAN, |law| law.cdf(x))
 }
 
-/// `x` with `P(N(0,1) <= x) = p`; what is outside [0, 1] counts as the nearer end.
+/// Returns `x` with `P(N(0,1) <= x) = p`, after clamping `p` to `[0, 1]`.
 #[must_use]
 pub fn normal_quantile(p: f64) -> f64 {
     let p = if p > 0.0 { p.min(1.0) } else { 0.0 };

@@ -38,7 +38,7 @@ const DECISIONS_FILE: &str = "decisions.json";
 /// Notes that are printed for one topic. Warnings and columns that are left out are always printed.
 const MAX_NOTES_PER_TOPIC: usize = 10;
 
-/// What was written.
+/// The result of `simulate new`.
 #[derive(Debug)]
 pub struct Written {
     /// The scenario, which names the job beside it.
@@ -61,7 +61,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<Written, SimulationError
         [&job, &scenario].into_iter().find(|path| path.exists() && !options.replace)
     {
         let text =
-            format!("{} is there already: name another --out, or say --replace", there.display());
+            format!("{} already exists: name another --out, or pass --replace", there.display());
         return Err(SimulationError::Settings(text));
     }
     options
@@ -98,11 +98,11 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<Written, SimulationError
     Ok(Written { told: told(&drafted, &job, &scenario), scenario, decisions: drafted.decisions })
 }
 
-/// What goes into the files, for either kind of job.
+/// The contents of the drafted files, for either kind of job.
 struct Drafted {
     /// The job file.
     job: String,
-    /// A phrase on what the job learns.
+    /// A phrase that describes the job's task.
     summary: String,
     agencies: usize,
     /// The column that names the agencies.
@@ -152,7 +152,7 @@ fn draft_tuning(
     base: &str,
     names: (String, String),
 ) -> Result<Drafted, SimulationError> {
-    // The job lies in another folder than the current one.
+    // Use an absolute path, because the job file is not in the current directory.
     let folder = Path::new(base).canonicalize().ok().filter(|path| path.is_dir());
     let named = folder.map_or_else(|| base.to_owned(), |path| path.to_string_lossy().into_owned());
     let (draft, site, decisions) = tuning::draft(options, file, named, names)?;

@@ -9,13 +9,13 @@ use tributary_federation::error::SimulationError;
 use tributary_federation::tables::own_tables::TableFormat;
 use tributary_federation::tables::text_table::TextTable;
 
-/// What is told of the table.
+/// The options of `simulate new`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
     /// The table: CSV, JSON lines or fixed-width text (also in gzip or zip), Excel, Parquet, or a folder of Parquet files.
     #[arg(value_name = "TABLE")]
     pub table: PathBuf,
-    /// What is to be predicted. With --base, the texts, answers or conversations, if their column has no usual name.
+    /// The column to predict. With --base, the texts, answers or conversations, if their column has no usual name.
     #[arg(long, value_name = "COLUMN", required_unless_present = "base")]
     pub target: Option<String>,
     /// Tune this pretrained language model: a name on the Hugging Face hub, or a folder. TABLE may be a folder of documents.
@@ -23,13 +23,14 @@ pub struct Options {
         "duration", "positive", "kind", "exposure", "keep", "ignore", "category", "number", "keep_all", "family",
     ])]
     pub base: Option<String>,
-    /// With --base, what precedes each answer, with columns in braces: "Summarize: {report}".
+    /// With --base, the prompt that precedes each answer, with columns in braces: "Summarize: {report}".
     #[arg(long, value_name = "TEXT", requires = "base")]
     pub prompt: Option<String>,
-    /// With --base, the tokens of a record [default: 256, or 512 for conversations].
+    /// With --base, the maximum tokens per record [default: 256, or 512 for conversations].
     #[arg(long, value_name = "TOKENS", requires = "base")]
     pub context: Option<u32>,
-    /// How long each row was followed, where the target says whether something happened: then it is learned when it does.
+    /// The column with each row's follow-up time, for a time-to-event model. The target then states whether the event
+    /// occurred.
     #[arg(long, value_name = "COLUMN")]
     pub duration: Option<String>,
     /// With --duration, the value of the target that means that the event happened.
@@ -38,17 +39,17 @@ pub struct Options {
     /// The class whose probability is predicted [default: the one that means yes, or else the rarer one].
     #[arg(long, value_name = "VALUE", conflicts_with = "event", allow_hyphen_values = true)]
     pub positive: Option<String>,
-    /// What the target holds, where it could be several things.
+    /// The kind of target, if it is ambiguous.
     #[arg(long, value_name = "KIND",
         value_parser = PossibleValuesParser::new(Kind::NAMES).try_map(|kind| kind.parse::<Kind>()))]
     pub kind: Option<Kind>,
-    /// Of a count, the column that says how long, or how much, was counted.
+    /// For a count target, the column with the exposure, such as time at risk or population.
     #[arg(long, value_name = "COLUMN")]
     pub exposure: Option<String>,
-    /// Whose records these are: each value becomes an agency. Left out, five agencies share the rows at random.
+    /// The column whose values become agencies. By default, the rows are split at random among five agencies.
     #[arg(long, value_name = "COLUMN")]
     pub site: Option<String>,
-    /// Which person a row belongs to, where people have several: then it is persons who are hidden.
+    /// The column that identifies a person with several rows. The privacy unit is then the person.
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
     /// Use a column that would be left out. For the target, keep rare classes and extreme values. Repeatable.
@@ -66,19 +67,19 @@ pub struct Options {
     /// Use every column that --ignore does not name, and keep every class of the target, however rare.
     #[arg(long)]
     pub keep_all: bool,
-    /// Epsilon of the differential privacy, or `none` for a model without.
+    /// Epsilon of the privacy guarantee, or `none` to train without differential privacy.
     #[arg(long, value_name = "E", default_value_t)]
     pub epsilon: Promise,
     /// The model family [default: trees].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
-    /// Folder for job.toml, scenario.toml and decisions.json [default: called after the table].
+    /// Folder for job.toml, scenario.toml and decisions.json [default: named after the table].
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Write over those that are there.
+    /// Overwrite existing files.
     #[arg(long)]
     pub replace: bool,
-    /// What the file does not show of its own format.
+    /// Format settings that cannot be detected from the file.
     #[command(flatten)]
     pub tables: TableFormat,
 }
@@ -170,11 +171,11 @@ impl Roles {
     /// Why a column is not a feature, if it has another role. The site is one only if `--keep` names it.
     pub fn other_role(&self, at: usize) -> Option<&'static str> {
         match Some(at) {
-            at if at == self.person => Some("says whose a record is"),
-            at if at == self.duration => Some("says how long a record was followed"),
-            at if at == self.exposure => Some("says how long, or how much, was counted"),
+            at if at == self.person => Some("identifies the person"),
+            at if at == self.duration => Some("holds the follow-up time"),
+            at if at == self.exposure => Some("holds the exposure"),
             site if site == self.site && !self.kept.contains(&at) => {
-                Some("says at which agency a record is")
+                Some("identifies the agency")
             }
             _ => None,
         }

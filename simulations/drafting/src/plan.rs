@@ -9,7 +9,7 @@ use crate::detect::sentinels::count_of_rows;
 use crate::detect::words::Cleaning;
 use crate::profile::columns::{Column, Value};
 
-/// What has been decided so far, apart from the job itself.
+/// The decisions made so far, apart from the job itself.
 #[derive(Debug)]
 pub(super) struct Plan<'a> {
     pub decisions: Vec<Decision>,

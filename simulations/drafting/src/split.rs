@@ -1,4 +1,4 @@
-//! Whose the rows of a new scenario are, and the file that says so.
+//! Chooses the agencies of a new scenario, and writes the scenario file.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,8 @@ use tributary_job::draft::{Decision, Topic};
 
 use crate::profile::columns::Column;
 
-/// Most agencies that are made of a column's values, and the fewest rows of one: other values are dealt out to these.
+/// Maximum number of agencies created from a site column, and minimum rows per agency. Rows of other sites are
+/// distributed among them.
 const SITES: (usize, u64) = (200, 20);
 
 /// A column with more distinct values does not name sites.
@@ -18,7 +19,7 @@ const MAX_SITE_VALUES: usize = 1000;
 /// Agencies that share a table without a site column.
 const AGENCIES: u64 = 5;
 
-/// Names of agencies: those of a site column, or else made-up ones for a table of so many rows.
+/// Returns the agency names: the values of the site column, or generated names for a table of `rows` rows.
 pub(super) fn agencies(site: Option<&Column>, rows: u64) -> Result<Vec<String>, String> {
     // Every agency needs a training row, and a fifth of the rows is held out.
     let numbers = 1..=(rows * 4 / 5).clamp(3, AGENCIES);
@@ -42,7 +43,7 @@ fn sites(site: &Column) -> Result<Vec<String>, String> {
     names.dedup();
     if names.len() < 3 {
         return Err(format!(
-            "column {:?} has {} values, and it takes three agencies: leave --site out, and the rows are shared out at random",
+            "column {:?} has {} values, but a job needs three agencies: leave --site out to split the rows at random",
             site.name,
             all.len()
         ));
@@ -50,7 +51,7 @@ fn sites(site: &Column) -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-/// Says so if a column has more values than it has become agencies.
+/// Returns a note if a site column has more values than there are agencies.
 pub(super) fn merged_sites(site: &Column, agencies: usize) -> Option<Decision> {
     let (name, values) = (&site.name, site.values().count());
     let text = format!(
@@ -61,7 +62,7 @@ pub(super) fn merged_sites(site: &Column, agencies: usize) -> Option<Decision> {
     (values > agencies).then(|| Decision::new(Topic::Rows, name, text))
 }
 
-/// The scenario, which names the table from its own folder on.
+/// Returns the text of the scenario file, with the table's path relative to the scenario's folder.
 pub(super) fn of_scenario(
     table: &Path,
     out: &Path,

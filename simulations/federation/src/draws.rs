@@ -1,12 +1,12 @@
-//! Random choices of a scenario: from its seed, a purpose and some numbers, so that none depends on what was chosen
-//! before it or on who asks first.
+//! Random draws of a scenario. Each stream is derived from the seed, a purpose and indices, so draws do not depend on
+//! call order.
 //!
-//! Knows no agencies, rounds or tables. Nothing here is secret.
+//! This module is independent of agencies, rounds and tables. None of its randomness is secret.
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
 
-/// Rounds of [`place`]: from there on no pair of places stays together more often than another one.
+/// Feistel rounds of [`place`]. With this many, no pair of indices is grouped together more often than another.
 const ROUNDS: u64 = 8;
 
 /// A generator for one purpose.
@@ -26,7 +26,7 @@ pub fn normal(rng: &mut ChaCha20Rng) -> f64 {
     (0..12).map(|_| uniform(rng)).sum::<f64>() - 6.0
 }
 
-/// A number below `count`, each as likely as any other one; 0 of none.
+/// Returns a uniform integer below `count`, or 0 if `count` is 0.
 pub fn below(rng: &mut ChaCha20Rng, count: usize) -> usize {
     ((u128::from(rng.next_u64()) * count as u128) >> 64) as usize
 }
@@ -53,9 +53,9 @@ pub(crate) fn dirichlet(parameters: &[f64], rng: &mut ChaCha20Rng) -> Vec<f64> {
     sizes.iter().map(|size| size / sum).collect()
 }
 
-/// Where `at` comes in a random order of `0..count` that `key` chooses, without making the others' places: a Feistel
-/// network over the next even number of bits, gone through again until the number is one of them (Black and Rogaway
-/// 2002, "Ciphers with arbitrary finite domains").
+/// Returns the position of `at` in the random permutation of `0..count` that `key` selects, without building the
+/// permutation. Uses a Feistel network over the next even number of bits, with cycle walking (Black and Rogaway 2002,
+/// "Ciphers with arbitrary finite domains").
 pub fn place(at: usize, count: usize, key: u64) -> usize {
     let last = count.saturating_sub(1);
     let half = (usize::BITS - last.max(1).leading_zeros()).div_ceil(2);
@@ -73,15 +73,15 @@ pub fn place(at: usize, count: usize, key: u64) -> usize {
     }
 }
 
-/// All bits of the result depend on all bits of the number: the last step of SplitMix64 (Steele, Lea and Flood 2014).
+/// Mixes the bits of `number` with the finaliser of SplitMix64 (Steele, Lea and Flood 2014).
 fn mixed(number: u64) -> u64 {
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     number ^ (number >> 31)
 }
 
-/// The logarithm of a gamma variate (Marsaglia and Tsang 2000, "A simple method for generating gamma variables"): those
-/// of small shapes are smaller than floating point holds.
+/// Returns the logarithm of a gamma variate (Marsaglia and Tsang 2000, "A simple method for generating gamma
+/// variables"). For small shapes the variate itself would underflow.
 fn log_gamma_variate(shape: f64, rng: &mut ChaCha20Rng) -> f64 {
     if shape < 1.0 {
         return log_gamma_variate(shape + 1.0, rng) + above_zero(rng).ln() / shape;
@@ -131,7 +131,7 @@ mod tests {
         }
     }
 
-    /// Of twelve in three groups of four, two are together three times in eleven.
+    /// With twelve items in three groups of four, two items share a group with probability 3/11.
     #[test]
     fn no_pair_of_places_stays_together() {
         let mut keys = stream(4, "test", &[]);
@@ -162,7 +162,7 @@ mod tests {
                 assert!((variance - wanted).abs() < 0.01, "{parameters:?}: {variance}");
             }
         }
-        // As small as they come: one of them has everything.
+        // With tiny parameters, one share takes all the mass.
         let extreme = dirichlet(&[1e-7, 1e-7], &mut rng);
         assert!(extreme.contains(&1.0) && extreme.iter().sum::<f64>() == 1.0, "{extreme:?}");
     }

@@ -1,6 +1,6 @@
-//! What can go wrong, in words for the person who started it.
+//! The error type of simulations, and file helpers that return it.
 //!
-//! Every message names the file or the party, what is wrong, and where possible what to do.
+//! Every message names the file or party, the problem and, where possible, the remedy.
 
 use std::borrow::Borrow;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ pub enum SimulationError {
     Io {
         /// The file or folder.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
     /// The scenario file is not usable.
@@ -25,15 +25,15 @@ pub enum SimulationError {
     Scenario {
         /// The file.
         path: PathBuf,
-        /// The field and what it must be.
+        /// The invalid field and its requirement.
         problem: String,
     },
-    /// The job file is not usable, or no plan follows from it.
+    /// The job file is invalid, or no plan can be derived from it.
     #[error("job {path}: {problem}")]
     Job {
         /// The file.
         path: PathBuf,
-        /// The field and what it must be.
+        /// The invalid field and its requirement.
         problem: String,
     },
     /// A table is missing or does not fit the job.
@@ -42,26 +42,26 @@ pub enum SimulationError {
     /// The simulated federation stopped before the last round.
     #[error("the federation stopped: {0}")]
     Federation(String),
-    /// Evidence does not hold: changed, incomplete or of another job.
+    /// Evidence failed verification: it is modified, incomplete or from another job.
     #[error("NOT VERIFIED: {what}: {problem}")]
     Evidence {
-        /// Which piece of evidence.
+        /// The piece of evidence.
         what: String,
-        /// What does not hold.
+        /// The check that failed.
         problem: String,
     },
-    /// Numbers that do not protect the agencies, or cannot be met.
+    /// Settings are invalid, infeasible, or would not protect the agencies.
     #[error("{0}")]
     Settings(String),
     /// A trainer is missing or failed.
     #[error("{0}")]
     Trainer(String),
-    /// A results file is not what this software writes.
+    /// A results file is malformed.
     #[error("{path}: {problem}")]
     Results {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the problem.
         problem: String,
     },
 }
@@ -73,27 +73,27 @@ impl SimulationError {
         move |source| Self::Io { path, source }
     }
 
-    /// Numbers that cannot be met, in the words of whoever refused them.
+    /// Creates a settings error with the message of `problem`.
     pub fn settings<E: ToString>(problem: E) -> Self {
         Self::Settings(problem.to_string())
     }
 
-    /// What is wrong with a results file, or keeps it from being written.
+    /// Creates an error for a results file that is malformed or cannot be written.
     pub fn results(path: impl Into<PathBuf>, problem: impl ToString) -> Self {
         Self::Results { path: path.into(), problem: problem.to_string() }
     }
 
-    /// What stopped a federation.
+    /// Creates an error for a federation that stopped early.
     pub fn federation<E: ToString>(problem: E) -> Self {
         Self::Federation(problem.to_string())
     }
 
-    /// Evidence that does not hold.
+    /// Creates an error for evidence that failed verification.
     pub fn evidence(what: impl Into<String>, problem: impl ToString) -> Self {
         Self::Evidence { what: what.into(), problem: problem.to_string() }
     }
 
-    /// Whether this says that evidence was refused, as against a mistake in using the program.
+    /// Returns whether evidence failed verification, as opposed to a usage error.
     pub fn is_refusal(&self) -> bool {
         matches!(self, Self::Evidence { .. })
     }
@@ -121,10 +121,10 @@ impl From<TrainerError> for SimulationError {
     }
 }
 
-/// Items of a list that a line has room for.
+/// Maximum number of list items in a message.
 const TOLD: usize = 6;
 
-/// The first items of a list, and whether there are others.
+/// Joins the first items of a list, and appends "and others" if there are more.
 pub fn some_of<S: Borrow<str>>(items: impl IntoIterator<Item = S>, between: &str) -> String {
     let mut items = items.into_iter();
     let told = items.by_ref().take(TOLD).collect::<Vec<S>>().join(between);
@@ -136,23 +136,23 @@ pub fn read_text(path: &Path) -> Result<String, SimulationError> {
     std::fs::read_to_string(path).map_err(SimulationError::io(path))
 }
 
-/// A value as a file has it.
+/// Serialises a value as pretty-printed JSON with a final newline.
 pub fn json(value: &impl serde::Serialize) -> Result<Vec<u8>, SimulationError> {
     let text = serde_json::to_string_pretty(value).map_err(SimulationError::settings)?;
     Ok((text + "\n").into_bytes())
 }
 
-/// Writes a file whole.
+/// Writes a file, overwriting any existing contents.
 pub fn write_file(path: &Path, bytes: &[u8]) -> Result<(), SimulationError> {
     std::fs::write(path, bytes).map_err(SimulationError::io(path))
 }
 
-/// Writes a file that others may read or write at the same time: they see it whole or not at all.
+/// Replaces a file atomically, so that concurrent readers and writers never see a partial file.
 pub fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), SimulationError> {
     tributary_files::replace(path, bytes, None).map_err(SimulationError::io(path))
 }
 
-/// Makes a folder and those above it.
+/// Creates a folder and its parents.
 pub fn make_folder(path: &Path) -> Result<(), SimulationError> {
     std::fs::create_dir_all(path).map_err(SimulationError::io(path))
 }

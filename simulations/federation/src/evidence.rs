@@ -1,6 +1,6 @@
 //! The evidence of a simulated run: collected in memory, and written as the files that `aggregator job export` writes.
 //!
-//! Reads nothing and believes nothing: see [`tributary_evidence::replay`].
+//! For reading and verification, see [`tributary_evidence::replay`].
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,14 +14,14 @@ use crate::error::{SimulationError, make_folder, write_file};
 pub struct Evidence {
     /// Canonical manifest.
     pub manifest: String,
-    /// Lines of the record, without line feeds.
+    /// Lines of the job log, without line feeds.
     pub record: Vec<String>,
-    /// What agencies said they take part with: each a `SignedSource` as JSON.
+    /// The agencies' source statements, each a `SignedSource` as JSON.
     pub sources: Vec<String>,
     /// Little-endian lanes by round.
     pub sums: BTreeMap<u32, Vec<u8>>,
-    /// Files of the agencies' models, where the job keeps tensors there: no evidence, and nothing that a
-    /// real run would leave with it.
+    /// The agencies' model files, if the job has personalised tensors. These are not evidence, and a real run does not
+    /// export them.
     pub models: BTreeMap<String, Vec<u8>>,
 }
 

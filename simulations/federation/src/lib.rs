@@ -1,7 +1,8 @@
 //! A federation of virtual agencies in one process: their [`tables`], the [`conditions`] of a run, and its [`rounds`].
 //!
-//! The coordinator and the engines that the daemons drive run here without a network, a clock or a database. A run leaves the
-//! same [`evidence`] that the aggregator exports. This crate must not know scenario files, results or reports.
+//! The coordinator and the engines that the daemons drive run here without a network, a clock or a database. A run
+//! leaves the same [`evidence`] that the aggregator exports. This crate must stay independent of scenario files,
+//! results and reports.
 
 pub mod conditions;
 pub mod draws;

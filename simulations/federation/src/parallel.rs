@@ -1,14 +1,14 @@
-//! Work on several threads, with results in the order of the items: whichever thread takes which, they are the same.
+//! A parallel map whose results keep the order of the items, regardless of scheduling.
 
 use std::num::NonZeroUsize;
 use std::sync::{Mutex, PoisonError, mpsc};
 
-/// Threads that this machine runs at a time.
+/// Returns the number of available cores.
 pub fn cores() -> NonZeroUsize {
     std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)
 }
 
-/// Works on so many items at a time. `done` hears how many are through.
+/// Applies `work` to the items on `threads` threads. `done` receives the number of completed items.
 pub fn map<I: Send, T: Send>(
     threads: NonZeroUsize,
     items: impl IntoIterator<Item = I>,
@@ -18,7 +18,8 @@ pub fn map<I: Send, T: Send>(
     map_with(&mut vec![(); threads.get()], items, |(), item| work(item), done)
 }
 
-/// As [`map`], with a thread for each worker, of which there is at least one. Where one is enough, the caller's thread works.
+/// Like [`map`], with one thread per worker. There must be at least one worker. A single worker runs on the caller's
+/// thread.
 pub(crate) fn map_with<W: Send, I: Send, T: Send>(
     workers: &mut [W],
     items: impl IntoIterator<Item = I>,
@@ -42,7 +43,7 @@ pub(crate) fn map_with<W: Send, I: Send, T: Send>(
                 let (next, work, answers) = (&next, &work, answers.clone());
                 scope.spawn(move || {
                     while let Some((at, item)) = next() {
-                        // Nobody stops listening before the last one has answered.
+                        // The receiver outlives all workers, so sending cannot fail.
                         let _ = answers.send((at, work(worker, item)));
                     }
                 });

@@ -1,4 +1,4 @@
-//! By what a kept result is known: the hash of everything that it depends on.
+//! The cache key of a stored result: a hash of all its inputs.
 
 use tributary_job::{JobSpec, json};
 

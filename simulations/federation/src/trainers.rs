@@ -1,8 +1,7 @@
-//! Where a simulation's trainers come from.
+//! Creates the trainers of a simulation.
 //!
-//! All virtual agencies share a few trainer programs, one for each core at most: a call carries all that its
-//! answer depends on, so any of them can answer any agency. So can programs on other machines, to which somebody else
-//! passes the calls on.
+//! All virtual agencies share a pool of trainer processes, at most one per core. Each call carries all of its inputs,
+//! so any process can serve any agency. For the same reason, a proxy program can forward calls to other machines.
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -22,7 +21,7 @@ pub use tributary_training::TrainerKind;
 use crate::error::SimulationError;
 use crate::parallel::cores;
 
-/// Longest time for one call; whoever watches can stop a simulation by hand.
+/// Timeout of one call. It is long because the user can interrupt a simulation.
 const PATIENCE: Duration = Duration::from_secs(24 * 3600);
 
 /// Processes of the transformers trainer on the CPU.
@@ -31,26 +30,25 @@ const MAX_PYTHON_PROCESSES: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
 /// A simulation uses the first GPU.
 const TRANSFORMERS: Library = Library::Transformers { gpu: 0 };
 
-/// What trainer programs may use, and those that run.
+/// The compute settings and the running trainer processes.
 #[derive(Debug, Default)]
 struct Programs {
     compute: Compute,
-    /// By their kind and their folder of base models.
+    /// The processes, by library and folder of base models.
     running: Vec<(Library, Option<PathBuf>, Arc<Process>)>,
 }
 
 static PROGRAMS: Mutex<Option<Programs>> = Mutex::new(None);
 
-/// What is started in the place of the trainer program, and how many of them work at a time.
+/// The proxy program that replaces the trainer program, and its number of concurrent instances.
 static ELSEWHERE: OnceLock<(PathBuf, NonZeroUsize)> = OnceLock::new();
 
-/// Has another program started for every trainer from now on, and lets so many work at a time: it passes calls on to
-/// other machines.
+/// Uses `program`, which forwards calls to other machines, for all later trainers, with `count` concurrent instances.
 pub fn train_elsewhere(program: &Path, count: NonZeroUsize) {
     ELSEWHERE.get_or_init(|| (program.to_owned(), count));
 }
 
-/// Trainers of a model that work at a time: as many as there are cores, or as other machines have room for.
+/// Returns the number of concurrent trainers for a model: the core count, or the capacity of the remote machines.
 pub fn at_once(model: &ModelSpec) -> NonZeroUsize {
     match ELSEWHERE.get() {
         Some((_, count)) if trainers::needs_program(model) => *count,
@@ -58,10 +56,10 @@ pub fn at_once(model: &ModelSpec) -> NonZeroUsize {
     }
 }
 
-/// Chooses what trainer programs compute with, for every trainer from now on.
+/// Sets the compute settings of all later trainers.
 ///
 /// # Errors
-/// A device that was asked for by name and is not there.
+/// If the requested device is not available.
 pub fn configure(compute: Compute) -> Result<(), String> {
     *PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner) =
         Some(Programs { compute, ..Programs::default() });
@@ -73,7 +71,7 @@ pub fn configure(compute: Compute) -> Result<(), String> {
     Ok(())
 }
 
-/// What of this machine changes the bits of a result.
+/// Returns the compute settings that affect the bits of a result.
 pub(crate) fn computed_with() -> String {
     let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
     let Compute { device, precision, microbatch, .. } =
@@ -120,13 +118,13 @@ fn program(library: Library, assets: Option<&Path>) -> Arc<Process> {
         _ => (None, cores().min(MAX_PYTHON_PROCESSES)),
     };
     let program = Program { library, path, compute, assets: assets.clone(), patience: PATIENCE };
-    // As many agencies are at work at a time.
+    // Up to `count` agencies compute concurrently.
     let process = Arc::new(Process::new(program).side_by_side(count));
     programs.running.push((library, assets, process.clone()));
     process
 }
 
-/// What is started for a trainer, if not the program beside this one, and how many of them.
+/// Returns the path of the proxy program, if one replaces the installed trainer, and the number of processes.
 fn started() -> (Option<PathBuf>, NonZeroUsize) {
     let elsewhere = ELSEWHERE.get().map(|(path, count)| (Some(path.clone()), *count));
     elsewhere.unwrap_or_else(|| (None, cores()))
@@ -135,7 +133,7 @@ fn started() -> (Option<PathBuf>, NonZeroUsize) {
 /// Checks that this machine has the program that a model needs, without starting it.
 ///
 /// # Errors
-/// Where it was looked for, and where it comes from.
+/// If the program is missing. The message names the searched locations and how to obtain it.
 pub fn check(kind: TrainerKind, (model, data): (&ModelSpec, &DataSpec)) -> Result<(), String> {
     if machine(kind).uses_transformers((model, data), None) {
         return remote::transformers_program(None).map(drop);
@@ -147,16 +145,16 @@ pub fn check(kind: TrainerKind, (model, data): (&ModelSpec, &DataSpec)) -> Resul
     Ok(())
 }
 
-/// A trainer for a model of such data, whose base is among the assets if it has one.
+/// Creates a trainer for a model and its data. `assets` must contain the base model, if there is one.
 ///
 /// # Errors
-/// What the model needs and this machine or this choice does not have.
+/// If this machine or the chosen kind of trainer does not support the model.
 pub fn make(
     kind: TrainerKind,
     model: (&ModelSpec, &DataSpec),
     assets: &Assets,
 ) -> Result<Box<dyn Trainer>, SimulationError> {
-    // Agencies work side by side, each with one thread.
+    // Agencies run in parallel, with one thread each.
     make_with(kind, model, &Compute::default(), assets).map_err(SimulationError::Trainer)
 }
 
@@ -177,7 +175,7 @@ fn make_with(
     Ok(Box::new(trainer.map_err(|error| error.to_string())?))
 }
 
-/// The same for whoever has the machine to himself. In plain Rust the number of threads changes no bit.
+/// Creates a trainer that uses all cores. The results of the plain Rust trainer do not depend on the thread count.
 ///
 /// # Errors
 /// As [`make`].
@@ -190,10 +188,10 @@ pub fn make_alone(
     make_with(kind, model, &compute, assets).map_err(SimulationError::Trainer)
 }
 
-/// For tests: whether the trainer program was built. Where `TRIBUTARY_REQUIRE_TRAINER` is set it has to be.
+/// Returns whether the trainer program was built, so that tests can be skipped without it.
 ///
 /// # Panics
-/// If it has to be and was not.
+/// If the program is missing and `TRIBUTARY_REQUIRE_TRAINER` is set.
 pub fn program_is_built() -> bool {
     let problem = match remote::installed() {
         Ok(_) => return true,
@@ -204,14 +202,13 @@ pub fn program_is_built() -> bool {
     false
 }
 
-/// Lets trainers use all cores while `work` has the machine to itself. The last bits of what they compute depend
-/// on how many there are.
+/// Lets trainers use all cores while `work` runs alone. The lowest bits of their results depend on the core count.
 pub fn with_all_cores<T>(work: impl FnOnce() -> T) -> T {
     remote::with_threads(cores(), work)
 }
 
-/// Lets a released decoder write `count` texts of a context's length, each after the token `first`, from logits
-/// by `choose`.
+/// Generates `count` texts of context length with a released decoder. Each starts after the token `first`, and `choose`
+/// picks each token from the logits.
 ///
 /// # Errors
 /// Another family of models, or a machine without libtorch.

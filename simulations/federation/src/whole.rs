@@ -1,6 +1,6 @@
-//! Whole numbers on the command line.
+//! Parsers for whole numbers on the command line.
 
-/// A whole number, also as 1e6.
+/// Parses a whole number, which may use scientific notation such as 1e6.
 pub fn whole(text: &str) -> Result<u32, String> {
     let value = text.parse::<u32>().ok().or_else(|| {
         let value = text.parse::<f64>().ok()?;
@@ -10,7 +10,7 @@ pub fn whole(text: &str) -> Result<u32, String> {
     value.ok_or_else(|| "a whole number is needed, such as 100000 or 1e5".to_owned())
 }
 
-/// The same as a size.
+/// Parses a whole number as a `usize`.
 pub fn whole_size(text: &str) -> Result<usize, String> {
     whole(text).map(|n| n as usize)
 }

@@ -29,7 +29,7 @@ pub fn read(archive: &Path) -> Result<Source> {
     Ok(Source { flights: unzip(flights)?, weather, planes, airports })
 }
 
-/// The files of a gzipped tar whose paths end so.
+/// Extracts the members of a gzipped tar whose paths end with `names`.
 pub fn members<const N: usize>(archive: &Path, names: [&str; N]) -> Result<[Vec<u8>; N]> {
     let damaged = || format!("{} is damaged", archive.display());
     let mut found = names.map(|_| Vec::new());

@@ -45,7 +45,7 @@ impl Cache {
         match file.try_lock() {
             Ok(()) => return Ok(file),
             Err(TryLockError::WouldBlock) => {
-                println!("  another set-up is at work; waiting for it to finish");
+                println!("  another setup is running; waiting for it to finish");
             }
             Err(TryLockError::Error(error)) => {
                 return Err(error).with_context(|| format!("cannot lock {}", path.display()));
@@ -55,11 +55,11 @@ impl Cache {
         Ok(file)
     }
 
-    /// The file of this name and SHA-256, for whoever holds the lock. If it is not there `fetch` makes it, in an empty
-    /// folder of its own.
+    /// Returns the cached file with this name and SHA-256. If it is missing, `fetch` creates it in an empty working
+    /// folder. The caller must hold the lock.
     ///
     /// # Errors
-    /// Those of `fetch`, or if it makes another file.
+    /// If `fetch` fails, or its file has another digest.
     pub fn pinned(
         &self,
         (name, sha256): (&str, &str),

@@ -1,7 +1,7 @@
 //! Just enough calendar: day of the year, day of the week, US daylight saving time, the hour
 //! before. Gregorian, local time.
 
-/// A day. Fields order it.
+/// A calendar date. The field order makes the derived ordering chronological.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Date {
     /// Year.

@@ -1,15 +1,14 @@
 //! The columns of the prepared data, each with the reason why it is known before departure.
 //!
-//! This list is the only place that decides what a model may see. Departure delay, actual times,
-//! air time and whatever follows from them are no columns: they exist only after the fact. The
-//! label is the one exception, and it is the label.
+//! This list alone determines the available features. Departure delay, actual times, air time and values derived from
+//! them are excluded, because they are known only afterwards. The label is the only exception.
 
 /// A column of the prepared data.
 #[derive(Debug, Clone, Copy)]
 pub struct Column {
     /// Name in the header.
     pub name: &'static str,
-    /// What the cell holds, with its unit.
+    /// The meaning of the column, with its unit.
     pub meaning: &'static str,
     /// Why it is known before departure.
     pub known: &'static str,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-/// What is said when something cannot be done to a path.
+/// Returns the error context for a failed action on a path.
 pub fn cannot(what: &str, path: &Path) -> String {
     format!("cannot {what} {}", path.display())
 }
@@ -15,7 +15,7 @@ pub fn open(path: &Path) -> Result<File> {
     File::open(path).with_context(|| cannot("open", path))
 }
 
-/// Makes a file, or empties it.
+/// Creates or truncates a file.
 pub fn create(path: &Path) -> Result<File> {
     File::create(path).with_context(|| cannot("write", path))
 }
@@ -30,17 +30,17 @@ pub fn read_text(path: &Path) -> Result<String> {
     fs::read_to_string(path).with_context(|| cannot("read", path))
 }
 
-/// Writes a file whole.
+/// Writes a file, overwriting any existing contents.
 pub fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
     fs::write(path, content).with_context(|| cannot("write", path))
 }
 
-/// Puts a file or folder in its place.
+/// Renames a file or folder.
 pub fn rename(from: &Path, to: &Path) -> Result<()> {
     fs::rename(from, to).with_context(|| cannot("create", to))
 }
 
-/// Makes a folder and those above it.
+/// Creates a folder and its parents.
 pub fn make_folder(path: &Path) -> Result<()> {
     fs::create_dir_all(path).with_context(|| cannot("create", path))
 }
@@ -66,7 +66,7 @@ pub fn below(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Bytes of all these; files that vanish meanwhile count as nothing.
+/// Returns the total size of the files below a folder. Files that disappear meanwhile count as 0.
 pub fn size_below(folder: &Path) -> Result<u64> {
     Ok(below(folder)?.iter().map(|file| file.metadata().map_or(0, |about| about.len())).sum())
 }

@@ -1,4 +1,4 @@
-//! From a flight to a row: schedule, weather of the hour before, aircraft, label, split.
+//! Joins a flight with the previous hour's weather and its aircraft, and derives its label and split.
 
 use std::collections::HashMap;
 
@@ -6,7 +6,7 @@ use crate::calendar::{Date, previous_hour};
 use crate::columns::LATE_AFTER_MINUTES;
 use crate::tables::{Airport, Flight, Tables};
 
-/// Where a row goes.
+/// The table to which a row belongs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Split {
     /// The carrier's own training table.
@@ -34,8 +34,7 @@ pub fn largest_carriers(flights: &[Flight], count: usize) -> Vec<String> {
     order.into_iter().take(count).map(|(carrier, _)| carrier.to_owned()).collect()
 }
 
-/// What has to be counted over all flights before rows can be made: how full the schedule is.
-/// Cancelled flights count, because the schedule does not know of them.
+/// Scheduled departures per airport, by hour and by day. Cancelled flights count, because they were on the schedule.
 #[derive(Debug)]
 pub struct Congestion<'a> {
     hours: HashMap<(&'a str, Date, u16), u32>,

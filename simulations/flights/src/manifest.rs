@@ -21,8 +21,7 @@ pub fn write(dir: &Path) -> Result<String> {
     Ok(text)
 }
 
-/// Whether every file that the manifest names is there with its digest. An empty or missing
-/// manifest fits nothing.
+/// Returns whether every file in the manifest exists with its digest. An empty or missing manifest gives false.
 pub fn fits(dir: &Path) -> bool {
     let text = fs::read_to_string(dir.join(NAME)).unwrap_or_default();
     let fits = |(digest, file): (&str, &str)| has_digest(&dir.join(file), digest);

@@ -1,4 +1,4 @@
-//! What a pinned file of the Python package index is, and the one that the flights come from.
+//! Pinned files of the Python package index, including the source of the flights data.
 
 /// A file of the Python package index.
 #[derive(Debug, Clone, Copy)]

@@ -19,12 +19,12 @@ use crate::{Check, files, python};
 
 const BYTES: &str = "  {prefix:24} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} {eta}";
 
-/// Downloads a package into `work`, a folder of its own, and returns the verified file.
+/// Downloads a package into the dedicated folder `work`, and returns the verified file.
 ///
-/// Temporary files of pip go below `work` too: they may be large, and `/tmp` may be small.
+/// pip's temporary files also go below `work`, because they may be too large for `/tmp`.
 ///
 /// # Errors
-/// What pip said last, and which variables help.
+/// If the download fails. The message has pip's last output and the relevant environment variables.
 pub fn download(package: &Package, work: &Path, check: Check) -> Result<PathBuf> {
     let python = python::with_pip()
         .map_err(|problem| anyhow!("{} comes through pip, but {problem}", package.requirement()))?;
@@ -51,11 +51,11 @@ pub fn download(package: &Package, work: &Path, check: Check) -> Result<PathBuf>
         if let Some(status) = child.try_wait().context("cannot wait for pip")? {
             break status;
         }
-        // Folders of pip come and go.
+        // pip's temporary folders may disappear while they are measured.
         bar.set_position(files::size_below(work).unwrap_or(bar.position()).min(package.bytes));
         std::thread::sleep(Duration::from_millis(100));
         if let Err(stop) = check() {
-            // Already gone is fine: the person wants it stopped.
+            // Ignore errors: the process may already have exited.
             let _ = child.kill();
             let _ = child.wait();
             return Err(stop);
@@ -108,11 +108,11 @@ fn verified(package: &Package, dest: &Path) -> Result<PathBuf> {
 
 fn advice(package: &Package, said: &str) -> String {
     format!(
-        "pip could not download {}. What pip said last:\n{said}\n\
-         If this machine reaches packages through an index mirror, set PIP_INDEX_URL to the \
-         mirror's simple index (or PIP_FIND_LINKS to a folder with the files) and run the same \
-         command again; behind a proxy set HTTPS_PROXY, for a private certificate authority \
-         PIP_CERT.",
+        "pip could not download {}. Its last output:\n\
+         {said}\n\
+         If this machine reaches packages through an index mirror, set PIP_INDEX_URL to the mirror's simple index \
+         (or PIP_FIND_LINKS to a folder with the files) and run the same command again; behind a proxy set \
+         HTTPS_PROXY, for a private certificate authority PIP_CERT.",
         package.requirement()
     )
 }
@@ -124,7 +124,7 @@ fn end_of(text: &str) -> String {
     kept.map(|line| format!("    {line}")).collect::<Vec<_>>().join("\n")
 }
 
-/// A bar that counts bytes, with speed and time left. Hidden when nobody watches.
+/// Returns a progress bar for bytes, with speed and remaining time. It is hidden without a terminal.
 pub fn bytes_bar(label: &str, total: u64) -> ProgressBar {
     let bar = ProgressBar::new(total).with_prefix(label.to_owned());
     // A template that does not parse (a test forbids it) leaves the plain bar.

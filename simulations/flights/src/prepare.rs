@@ -22,8 +22,7 @@ pub const FOLDER: &str = "flights-v1";
 /// most flights in the source; preparing the data checks it.
 pub const AGENCIES: [&str; 10] = ["ua", "b6", "ev", "dl", "aa", "mq", "us", "9e", "wn", "vx"];
 
-/// SHA-256 of the manifest, which holds the SHA-256 of every file: the data of the demo is one
-/// well-defined thing.
+/// SHA-256 of the manifest, which lists every file's SHA-256 and so pins the demo's data exactly.
 const MANIFEST_SHA256: &str = "d675f7892383801c3a6869eb5e2d6955111982345b73048c62320bb607f90f9b";
 
 /// Whether preparing the data in the folder `out` needs a download.
@@ -31,10 +30,10 @@ pub fn needs_download(cache: &Cache, out: &Path) -> bool {
     !is_ready(out) && !has_digest(&cache.path().join(archive_name()), NYCFLIGHTS13.sha256)
 }
 
-/// Fetches the data and prepares it in the folder `out`, unless it is there already and intact. Says what it does.
+/// Downloads the data and prepares it in `out`, unless an intact copy exists. Prints its progress.
 ///
 /// # Errors
-/// Whatever keeps the download or the disk from working, with what to do.
+/// If the download or a file operation fails. The message gives the remedy.
 pub fn prepare(cache: &Cache, out: &Path, check: Check) -> Result<()> {
     if is_ready(out) {
         println!("  data: {} (ready)", out.display());

@@ -1,9 +1,9 @@
-//! The Python whose pip downloads, and what to install if there is none.
+//! Finds a Python interpreter with pip, or explains what to install.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Oldest Python whose pip is known to do.
+/// Oldest Python version whose pip is known to work.
 const OLDEST: (u32, u32) = (3, 8);
 
 const INSTALL: &str =
@@ -37,7 +37,7 @@ fn problem(python: &Path) -> Option<String> {
     Some(format!("`python3 -m pip` does not run; {INSTALL}, or `python3 -m ensurepip --user`"))
 }
 
-/// What is wrong with the Python of this version text (`3.11`), if anything.
+/// Returns the problem with a Python version such as `3.11`, if any.
 fn problem_of(version: Option<&str>) -> Option<String> {
     let Some(version) = version else {
         return Some(format!("`python3` does not run; {INSTALL}"));

@@ -1,7 +1,7 @@
-//! Lets a released language model write: an answer to a question, or how a text goes on. A tuned one can be compared with its
-//! base.
+//! Generates text with a released language model: an answer to a question, or the continuation of a text. A fine-tuned
+//! model can be compared with its base model.
 //!
-//! Knows a model's file and no records.
+//! This module reads only the model's files, never any records.
 
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ use tributary_federation::trainers::{self, TrainerKind};
 use tributary_results::finish::MODEL;
 use tributary_results::results_folder;
 
-/// What is asked, and how it is answered.
+/// The prompt and sampling options.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
     /// The released model: model.safetensors, or the folder with it.
@@ -29,25 +29,26 @@ pub struct Options {
     /// A text for each column of the model's prompt.
     #[arg(long, value_name = "COLUMN=TEXT")]
     pub ask: Vec<String>,
-    /// A text to go on from, in place of a question.
+    /// A text to continue, instead of a question.
     #[arg(long, value_name = "TEXT", conflicts_with = "ask")]
     pub text: Option<String>,
-    /// The user's message to a model of conversations, the text for a prompt with one column, or else a text to go on from.
+    /// The user's message to a model of conversations, the text for a prompt with one column, or else a text to
+    /// continue.
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["ask", "text"])]
     pub question: Option<String>,
     /// For a model of conversations, the messages so far: [{"role": "user", "content": "..."}, ...].
     #[arg(long, value_name = "JSON", conflicts_with_all = ["ask", "text", "question"])]
     pub messages: Option<String>,
-    /// Leave out the answer of the base alone.
+    /// Omit the base model's answer.
     #[arg(long)]
     pub no_base: bool,
-    /// Most tokens to write.
+    /// Maximum number of tokens to generate.
     #[arg(long, value_name = "N", default_value_t = 60)]
     pub tokens: usize,
-    /// 0 writes what is most probable; 1 draws as the model has learned.
+    /// Sampling temperature: 0 picks the most probable token; 1 samples from the model's distribution.
     #[arg(long, value_name = "T", default_value_t = 0.0)]
     pub temperature: f64,
-    /// Seed of what is drawn.
+    /// Seed for sampling.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
     /// Folder with the tokenizer and the base model [default: that of the run, or of the model].
@@ -55,16 +56,16 @@ pub struct Options {
     pub assets: Option<PathBuf>,
 }
 
-/// What was written.
+/// The generated texts.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Written {
-    /// By the released model.
+    /// Output of the released model.
     pub tuned: String,
-    /// By the base alone, where the model has one.
+    /// Output of the base model, if there is one.
     pub base: Option<String>,
 }
 
-/// Does it. Deterministic on the same machine.
+/// Generates the texts. The result is deterministic on one machine.
 ///
 /// # Errors
 /// A file that is no released language model, a question without its texts, or a missing trainer.
@@ -77,7 +78,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Written, Simulatio
         matches!(model.model, ModelSpec::Decoder(_)) || model.model.tunes_language_model();
     let Some(text) = model.data.text.as_ref().filter(|_| is_decoder) else {
         return Err(refuse(
-            "writes no texts: a language model that says the next token does".into(),
+            "cannot generate text: only a language model that predicts the next token can".into(),
         ));
     };
     if !(0.0..=100.0).contains(&options.temperature) {
@@ -100,13 +101,13 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Written, Simulatio
             options,
         )?;
         let text = detokenizer.text(&tokens).map_err(|e| refuse(e.to_string()))?;
-        // The model may be anybody's, and so what it writes on a terminal.
+        // The model is untrusted, so remove control characters before printing its output.
         let own = text.strip_prefix(' ').filter(|_| options.text.is_none()).unwrap_or(&text);
         let seen = own.chars().filter(|c| *c == '\n' || is_printable(*c));
         Ok::<String, SimulationError>(seen.collect())
     };
     let tuned = write(&parameters)?;
-    // Adapters begin as zero maps.
+    // Initial adapters are zero maps, so the initial parameters give the base model.
     let has_base = model.model.tunes_language_model() && !options.no_base;
     let base = has_base.then(|| write(&model.layout().initial_parameters(0))).transpose()?;
     Ok(Written { tuned, base })
@@ -147,7 +148,7 @@ fn question(
     })
 }
 
-/// Where the tokenizer and the base lie.
+/// Locates the tokenizer and the base model.
 fn assets(
     options: &Options,
     path: &Path,
@@ -197,9 +198,9 @@ fn answer(
 ) -> Result<Vec<u32>, SimulationError> {
     let (mut all, mut rng) = (question.to_vec(), ChaCha20Rng::seed_from_u64(options.seed));
     while all.len() < question.len() + options.tokens {
-        // What is beyond the context is forgotten from the front.
+        // Drop the oldest tokens that exceed the context.
         let seen = all.len().saturating_sub(text.context as usize);
-        // An encoder reads the tokens that are marked as only read, and at least one.
+        // An encoder receives the tokens marked as input-only, and needs at least one.
         let seen = if has_encoder { seen.min(question.len().saturating_sub(1)) } else { seen };
         let value = |(place, token): (usize, &u32)| {
             if has_encoder && place < question.len() { only_read(*token) } else { *token as f32 }
@@ -216,7 +217,7 @@ fn answer(
     Ok(all.split_off(question.len()))
 }
 
-/// The most probable token, or one that is drawn.
+/// Samples a token from `logits`, or picks the most probable one at temperature 0.
 pub(crate) fn chosen(logits: &[f32], temperature: f64, rng: &mut impl RngCore) -> u32 {
     let most = logits.iter().copied().enumerate().filter(|(_, logit)| !logit.is_nan());
     let Some((best, most)) = most.max_by(|a, b| a.1.total_cmp(&b.1)) else { return 0 };

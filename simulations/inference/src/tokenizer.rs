@@ -1,7 +1,7 @@
-//! A tokenizer for the next job, from what a released language model writes.
+//! Learns a tokenizer for the next job from text that a released language model generates.
 //!
-//! Reads the model's file alone: whatever follows from it costs no privacy beyond the model's own. Knows no
-//! records and no federation.
+//! Only the model's file is read, so this is post-processing with no further privacy cost. No records or federation are
+//! involved.
 
 use std::path::{Path, PathBuf};
 
@@ -19,16 +19,16 @@ use tributary_model_files::export::read_described;
 
 use crate::generate::chosen;
 
-/// Texts that are written side by side.
+/// Number of texts generated per batch.
 const TEXTS: usize = 32;
 
-/// What to do.
+/// The options of `simulate tokenizer`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
     /// The released decoder: model.safetensors, or the folder with it.
     #[arg(long, value_name = "FILE|DIR")]
     pub model: PathBuf,
-    /// Most tokens of the new tokenizer.
+    /// Maximum vocabulary size of the new tokenizer.
     #[arg(long, value_name = "N", default_value_t = 1024,
         value_parser = clap::value_parser!(u32).range(i64::from(LEAST)..=i64::from(MAX_VOCABULARY)))]
     pub vocabulary: u32,
@@ -43,20 +43,20 @@ pub struct Options {
     pub out: PathBuf,
 }
 
-/// What came of it.
+/// The learned tokenizer, with statistics of its training text.
 #[derive(Debug)]
 pub struct Written {
-    /// How a job names the tokenizer.
+    /// The specification by which a job refers to the tokenizer.
     pub spec: TokenizerSpec,
     /// Bytes of text that the model wrote.
     pub bytes: u64,
-    /// Tokens that they become.
+    /// Number of tokens in that text under the new tokenizer.
     pub tokens: u64,
-    /// The beginning of what it wrote, to judge by.
+    /// The beginning of the generated text, for judging its quality.
     pub excerpt: String,
 }
 
-/// Does it. Deterministic on the same machine.
+/// Generates text and learns the tokenizer. The result is deterministic on one machine.
 ///
 /// # Errors
 /// A file that is not a released decoder, or a build without libtorch.
@@ -66,7 +66,7 @@ pub fn run(options: &Options, progress: &dyn Fn(usize)) -> Result<Written, Simul
     let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
     let (model, parameters) = read_described(&path).map_err(|e| refuse(e.to_string()))?;
     let (ModelSpec::Decoder(_), Some(text)) = (&model.model, &model.data.text) else {
-        return Err(refuse("is not a decoder: only a language model writes".into()));
+        return Err(refuse("is not a decoder: only a language model generates text".into()));
     };
     // A tokenizer's file lies beside the model that was trained with it.
     let beside = path.parent().filter(|folder| !folder.as_os_str().is_empty());
@@ -85,13 +85,13 @@ pub fn run(options: &Options, progress: &dyn Fn(usize)) -> Result<Written, Simul
     let sha256 = file_sha256(&options.out).map_err(|e| refuse(e.to_string()))?;
     let bytes = texts.iter().map(|text| text.len() as u64).sum();
     let letters = texts.iter().flat_map(|text| text.chars().chain(" / ".chars()));
-    // The model's file may be anybody's, and so what it writes on a terminal.
+    // The model is untrusted, so remove control characters before printing its output.
     let excerpt = letters.take(200).map(|c| if is_printable(c) { c } else { ' ' }).collect();
     let spec = TokenizerSpec::File { sha256, vocabulary };
     Ok(Written { spec, bytes, tokens, excerpt })
 }
 
-/// Texts, on all cores, in an order that does not depend on how many there are.
+/// Generates texts on all cores, in an order that does not depend on the core count.
 fn written(
     (model, parameters, first): (&ModelDescription, &[f32], u32),
     options: &Options,
@@ -109,7 +109,7 @@ fn written(
     Ok(texts.into_iter().collect::<Result<Vec<_>, _>>()?.concat())
 }
 
-/// What a person is told: the lines of a job.
+/// Returns the lines that select the tokenizer in a job file.
 pub fn lines(spec: &TokenizerSpec, out: &Path) -> String {
     let TokenizerSpec::File { sha256, vocabulary } = spec else { return String::new() };
     format!(

@@ -1,6 +1,6 @@
-//! The card of the model that a replayed run released, and whether one on file is that card.
+//! Builds the model card of a replayed run, and verifies a stored card against it.
 //!
-//! Computed from verified evidence alone; what a card on file says is compared and never believed.
+//! The card is computed only from verified evidence. A stored card is compared with it and never trusted.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use tributary_model_files::card::{self, ModelCard, first_difference};
 
 use crate::lineage;
 
-/// Over the card of a run whose noise protects nobody.
+/// The warning on the card of a simulated run.
 const SIMULATED: &str =
     "A simulation: its noise follows from a public seed, and nothing it put out is protected.";
 
@@ -25,34 +25,34 @@ pub fn build(replayed: &Replay) -> Result<ModelCard, SimulationError> {
     let card = ModelCard::of(&replayed.job, &replayed.state, replayed.sums());
     let mut card = card.map_err(|e| SimulationError::evidence("model card", e))?;
     card.warning = replayed.job.manifest().is_simulated().then(|| SIMULATED.to_owned());
-    // A simulation without noise also adds a part of the agencies, or groups of them, and no evidence says how small.
+    // A simulation without noise may sum a cohort or groups of agencies, and the evidence does not record their
+    // minimum size.
     if replayed.record.unmasked && replayed.job.plan().privacy.is_none() {
         card.silos.min_survivors = 0;
     }
     Ok(card)
 }
 
-/// Checks a card on file against the run, and the page for people beside it, if there is one, against the card. Returns the
-/// card.
+/// Verifies a stored card against the run, and its Markdown page, if present, against the card. Returns the card.
 ///
 /// # Errors
-/// [`SimulationError::Evidence`] with the first place that says something else.
+/// [`SimulationError::Evidence`] with the first mismatch.
 pub fn check(path: &Path, run: &RunDir, replayed: &Replay) -> Result<ModelCard, SimulationError> {
     let stated = check_figures(path, replayed)?;
     if !has_terms_of(&stated, run, replayed)? {
-        let problem = "says something else of the terms, markings or withdrawals of its data than the evidence";
+        let problem = "differs from the evidence on the terms, markings or withdrawals of its data";
         return Err(SimulationError::evidence(path.display().to_string(), problem));
     }
     let page = path.with_file_name(card::MARKDOWN);
     if !page.is_file() || read_text(&page)? == stated.to_string() {
         return Ok(stated);
     }
-    let problem = format!("is not the text of {FILE}, which holds: export the model again");
+    let problem = format!("does not match {FILE}, which is valid: export the model again");
     Err(SimulationError::evidence(page.display().to_string(), problem))
 }
 
-/// Whether a card says of its data what their agencies say. Of a model that went on from another's this evidence does
-/// not know all data: there the release's lineage shows it.
+/// Returns whether a card's terms, markings and withdrawals match the agencies' statements. For a model that continues
+/// another job, this evidence does not cover all datasets, and the release's lineage is checked instead.
 fn has_terms_of(
     stated: &ModelCard,
     run: &RunDir,
@@ -64,7 +64,7 @@ fn has_terms_of(
     }
     let derived = stated.clone().with_lineage(&lineage::build(run, replayed, None)?).origin;
     Ok(derived.is_none_or(|derived| {
-        // The card may be younger than the evidence.
+        // The card may be newer than the evidence, and so list more withdrawals.
         let tells = derived.withdrawn.iter().all(|day| origin.withdrawn.contains(day));
         tells && derived.terms == origin.terms && derived.markings == origin.markings
     }))
@@ -78,7 +78,7 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     let refuse = |problem: String| SimulationError::evidence(path.display().to_string(), problem);
     let stated = serde_json::from_str::<Value>(&read_text(path)?);
     let stated = stated.map_err(|e| refuse(format!("not a model card: {e}")))?;
-    // Some of what is said of groups is known to the aggregator alone.
+    // Some fairness details are known only to the aggregator.
     let groups = stated.get("fairness").and_then(|said| serde_json::from_value(said.clone()).ok());
     let mut derived = build(replayed)?.with_stated(groups);
     // Software that knew no manifest version above 12 wrote cards without calibration. A later card cannot drop it.
@@ -88,17 +88,18 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     }
     let derived = serde_json::to_value(derived);
     let mut derived = derived.map_err(|e| refuse(e.to_string()))?;
-    // Terms and withdrawals are no figures: they follow from the lineage.
+    // Terms and withdrawals are verified separately, against the lineage.
     if let (Some(origin), Some(fields)) = (stated.get("origin"), derived.as_object_mut()) {
         fields.insert("origin".to_owned(), origin.clone());
     }
     if let Some(place) = first_difference(&stated, &derived, "") {
-        return Err(refuse(format!("{place} is not what the evidence gives")));
+        return Err(refuse(format!("{place} does not match the evidence")));
     }
     serde_json::from_value(stated).map_err(|e| refuse(e.to_string()))
 }
 
-/// Whether this JSON is the quality of the released model, as an aggregator writes it into the model's file.
+/// Returns whether `stated` matches the released model's held-out metrics, as the aggregator writes them into the model
+/// file.
 pub fn is_quality(stated: &str, replayed: &Replay) -> bool {
     let (job, plan) = (&replayed.job, replayed.job.plan());
     let evaluation = plan.choice(&replayed.state).evaluation;
@@ -110,5 +111,5 @@ pub fn is_quality(stated: &str, replayed: &Replay) -> bool {
         .is_ok_and(|stated| first_difference(&stated, &derived, "").is_none())
 }
 
-/// Name of the card for programs.
+/// File name of the JSON card.
 pub const FILE: &str = card::JSON;

@@ -1,6 +1,6 @@
 //! The lineage of the model that a replayed run released.
 //!
-//! What was before the job, the evidence of another one proves.
+//! The part that stems from an earlier job is proved by that job's evidence.
 
 use tributary_evidence::{sources, withdrawals};
 use tributary_model_files::provenance::Lineage;
@@ -10,7 +10,7 @@ use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
 
-/// The lineage of a run. `from` is that of the job from whose model it went on, if it did.
+/// Builds the lineage of a run. `from` is the lineage of the job whose model it continued, if any.
 ///
 /// # Errors
 /// [`SimulationError::Evidence`] if a source does not hold or is missing, or `from` is of another job.

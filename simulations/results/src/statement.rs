@@ -1,8 +1,8 @@
-//! The privacy statement of a run: what its agencies reserved for it, and so what it can have cost.
+//! The privacy statement of a run, based on the budget that its agencies reserved.
 //!
-//! The record is the aggregator's, and the aggregator is one of the adversaries: it could leave
-//! attempts out. What the nodes can have charged at most follows from the plan, so the claims are
-//! made for that; the record must not show more, and what it shows is in the summary.
+//! The job log is written by the aggregator, which is an adversary and could omit attempts. The claims therefore use
+//! the maximum that the plan lets nodes charge. The job log must not show more; the attempts that it does show are
+//! reported in the summary.
 
 use std::path::Path;
 
@@ -21,10 +21,10 @@ pub const FILE: &str = "privacy-statement.json";
 const SIMULATED: &str =
     " (SIMULATION: noise from a public seed; nothing this run put out is protected)";
 
-/// The statement of a run.
+/// Builds the privacy statement of a run.
 ///
 /// # Errors
-/// From the accountant, or if the record shows more attempts than the plan reserves.
+/// From the accountant, or if the job log shows more attempts than the plan reserves.
 pub fn build(Replay { job, record, .. }: &Replay) -> Result<PrivacyStatement, SimulationError> {
     let plan = job.plan();
     let refuse = |e: tributary_dp::DpError| SimulationError::evidence("privacy statement", e);
@@ -71,7 +71,7 @@ pub fn read(path: &Path) -> Result<PrivacyStatement, SimulationError> {
     serde_json::from_str(&read_text(path)?).map_err(refuse)
 }
 
-/// Checks a statement on file: every claim recomputed, and about this run and all its attempts.
+/// Verifies a stored statement: recomputes every claim, and checks that it covers this run and all its attempts.
 ///
 /// # Errors
 /// The first claim that does not hold.
@@ -93,7 +93,7 @@ pub fn check(path: &Path, replayed: &Replay) -> Result<PrivacyStatement, Simulat
         return Err(refuse("it is about another job".into()));
     }
     if stated.about.unit != derived.about.unit || stated.mode != derived.mode {
-        return Err(refuse("it is about another mode or unit than the job's".into()));
+        return Err(refuse("it is about a mode or unit other than the job's".into()));
     }
     if stated.claims.is_some() {
         let (claimed, charged) = (stated.job(), derived.job());

@@ -1,4 +1,4 @@
-//! `simulate verify`: says what was checked, and what a question's answer is, or stops at what does not hold.
+//! `simulate verify` for a run: reports the checks made and a query's answer, or stops at the first failed check.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,24 +16,24 @@ use tributary_sql::show;
 
 use crate::{card, finish, statement};
 
-/// What was checked.
+/// The result of a successful verification.
 #[derive(Debug)]
 pub struct Verdict {
     replay: Replay,
     statement: Option<(PathBuf, Option<f64>)>,
     model: Option<PathBuf>,
     card: Option<PathBuf>,
-    /// What agencies said they take part with: how many statements.
+    /// Number of source statements.
     sources: usize,
-    /// Those of whom there is none, though others made one.
+    /// Agencies without a source statement, although others have one.
     silent: Vec<String>,
     /// Agencies that have withdrawn the dataset since.
     withdrawn: Vec<String>,
-    /// Of a question.
+    /// The answer, if the job is a query.
     answer: Option<Answer>,
-    /// Of a job that compares groups of people, computed again.
+    /// The recomputed fairness results, if the job compares groups.
     fairness: Option<Fairness>,
-    /// What the card says of that and no evidence shows.
+    /// The card's fairness claims that the evidence cannot confirm.
     not_checked: Option<String>,
 }
 
@@ -88,10 +88,10 @@ pub fn verify(dir: &Path, statement: Option<&Path>) -> Result<Verdict, Simulatio
     })
 }
 
-/// Whether a model file is the one that a run released.
+/// Verifies that a model file is the one that a run released.
 ///
 /// # Errors
-/// [`SimulationError::Evidence`] with what it says otherwise.
+/// [`SimulationError::Evidence`] with the mismatch.
 pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), SimulationError> {
     let refuse = |problem: &str| SimulationError::evidence(path.display().to_string(), problem);
     let (description, ModelFile { parameters, metadata }) =
@@ -108,19 +108,19 @@ pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), Simulation
         && description.normalisation == replay.state.normalisation
         && description.personal == replay.job.plan().personal_names();
     if !same {
-        return Err(refuse("describes its inputs otherwise than the job"));
+        return Err(refuse("describes its inputs differently from the job"));
     }
     match forged(&metadata, replay)? {
         None => Ok(()),
-        Some(key) => Err(refuse(&format!("its {key} is not what the evidence gives"))),
+        Some(key) => Err(refuse(&format!("its {key} does not match the evidence"))),
     }
 }
 
 /// The manifest version from which the model of a simulation must say that it is one.
 const FIRST_MARKED_VERSION: u32 = 13;
 
-/// What a file's metadata says otherwise of the model's past than the evidence. A file of a simulation has no more of
-/// these keys than the job that it went on from; that one may not be missing.
+/// Returns the first provenance key of a model's metadata that contradicts the evidence. Simulated models omit these
+/// keys, so each may be absent except the one that names the continued job.
 fn forged(
     metadata: &BTreeMap<String, String>,
     replay: &Replay,
@@ -192,10 +192,10 @@ impl fmt::Display for Verdict {
             writeln!(f, "            the evaluations in their sums ended the job early")?;
         }
         if plan.is_settled(state) {
-            writeln!(f, "            the verdict on fairness left no gap to explain")?;
+            writeln!(f, "            the fairness verdict left no gap to explain")?;
         }
         match record.unmasked {
-            true => writeln!(f, "sums        each leads to the state that the record states")?,
+            true => writeln!(f, "sums        each leads to the state in the job log")?,
             false => writeln!(f, "sums        each is the one that was certified")?,
         }
         if self.sources > 0 {
@@ -204,22 +204,22 @@ impl fmt::Display for Verdict {
         if !self.silent.is_empty() {
             writeln!(
                 f,
-                "            MISSING: {}. Their software is older, or the line was left out: then it is in the agency's \
-                 own record",
+                "            MISSING: {}. Their software is older, or the line was left out: then it is in the \
+                 agency's audit log",
                 self.silent.join(", ")
             )?;
         }
         if !self.withdrawn.is_empty() {
             writeln!(
                 f,
-                "withdrawn   the dataset, by {}: no job uses it again, and what has seen it stays as it is",
+                "withdrawn   the dataset, by {}: no job uses it again, and models trained on it are unchanged",
                 self.withdrawn.join(", ")
             )?;
         }
         if !record.accusations.is_empty() {
             writeln!(
                 f,
-                "blame       {} agencies evicted with evidence; each piece proves what is said",
+                "blame       {} agencies evicted with evidence; each piece proves its accusation",
                 record.accusations.len()
             )?;
         }
@@ -291,8 +291,9 @@ impl fmt::Display for Verdict {
         if record.end.is_none() {
             write!(
                 f,
-                "\n\nThe record has no end: the job still runs, or lines were cut off. Compare \
-                 the head with the aggregator's."
+                "\n\n\
+                 The job log has no end: the job is still running, or lines were cut off. Compare the head with the \
+                 aggregator's."
             )?;
         }
         Ok(())

@@ -1,24 +1,24 @@
-//! Which file a key belongs to that stands in another one: the job, the scenario, or a sweep.
+//! Detects keys that are in the wrong kind of file: job, scenario or sweep.
 
 use toml::Table;
 
-/// What a scenario's file says about a sweep, and not about the scenario.
+/// Keys of a scenario file that configure a sweep.
 pub const OF_SWEEPS: [&str; 9] =
     ["seeds", "same_start", "compare", "comparisons", "passes", "sites", "curve", "quick", "vary"];
 
-/// Settings that need not be in their section.
+/// Job settings that a sweep may name without their section.
 pub const SHORT: [(&str, &[&str]); 2] = [
     ("privacy", &["mode", "epsilon", "noise_multiplier", "clip_norm", "sampling_rate"]),
     ("training", &["rounds", "learning_rate", "final_learning_rate", "momentum"]),
 ];
 
-/// The first key of a file that only sweeps have, if it is one.
+/// Returns the first sweep-only key in a file, if any.
 pub fn key_of_sweeps(text: &str) -> Option<&'static str> {
     let keys: Table = toml::from_str(text).ok()?;
     OF_SWEEPS.into_iter().chain(["scenario"]).find(|key| keys.contains_key(*key))
 }
 
-/// What is to be done with the first key of a file that only jobs have, or with the whole file if it is one.
+/// Returns advice if a scenario file contains a job-only key, or is itself a job file.
 pub fn belongs_to_jobs(text: &str) -> Option<String> {
     let keys: Table = toml::from_str(text).ok()?;
     if keys.contains_key("dataset") && !keys.contains_key("job") {
@@ -30,7 +30,7 @@ pub fn belongs_to_jobs(text: &str) -> Option<String> {
         // Scenarios have rounds, too.
         let own = |name: &&&str| **name != "rounds" && keys.contains_key(**name);
         let name = names.iter().find(own).map(|name| {
-            format!("{name}: stands in the job, under [{section}]; a [[vary]] lists several values")
+            format!("{name}: belongs in the job, under [{section}]; a [[vary]] lists several values")
         });
         let whole = || format!("{section}: is a section of the job, and not of the scenario");
         name.or_else(|| keys.contains_key(section).then(whole))

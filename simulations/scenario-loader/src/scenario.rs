@@ -1,4 +1,4 @@
-//! A scenario: one TOML file that says which job runs on which data, with which mishaps.
+//! A scenario: one TOML file that specifies a job, its data, and any faults or attacks.
 //!
 //! Parses and checks; runs nothing. Paths are relative to the scenario's own folder.
 
@@ -37,11 +37,11 @@ pub struct Scenario {
     pub source: DataSource,
     /// Seed of every random choice in the run. The noise protects nobody then: simulation only.
     pub seed: u64,
-    /// What happens to the agencies besides.
+    /// The protocol, faults, participation, attacks and defence.
     pub conditions: Conditions,
-    /// Made-up secrets in their texts.
+    /// Canaries to plant in the agencies' texts.
     pub canaries: Option<Canaries>,
-    /// Where the tokenizer and base model lie that the job names, if not in the folder `assets` beside the agencies' tables.
+    /// The folder of the job's tokenizer and base model, if it is not `assets` beside the agencies' tables.
     pub assets: Option<PathBuf>,
     /// The file as it was read.
     pub text: String,
@@ -52,13 +52,13 @@ pub struct Scenario {
 pub enum DataSource {
     /// A folder of tables.
     Folder(OwnTables),
-    /// One table, dealt out into the results folder first.
+    /// One table, which is first partitioned into the results folder.
     Partition(Partition),
-    /// Made up and written into the results folder first.
+    /// Synthetic tables, which are first written to the results folder.
     Synthetic(Synthetic),
-    /// A made-up corpus, likewise.
+    /// A synthetic text corpus.
     SyntheticText(SyntheticText),
-    /// Made-up people with their incomes, likewise.
+    /// Synthetic income data.
     SyntheticIncome(SyntheticIncome),
 }
 
@@ -101,8 +101,8 @@ impl Scenario {
         Ok(scenario)
     }
 
-    /// Reads the text of a scenario that stands at `path`, with the job as it is written: for whoever changes the job,
-    /// and then lets [`Conditions::fit`] check it.
+    /// Parses the text of the scenario at `path` without applying its conditions to the job. The caller may modify the
+    /// job, and must then call [`Conditions::fit`].
     ///
     /// # Errors
     /// The file, the field and what it must be.
@@ -135,7 +135,7 @@ impl Scenario {
         }
         override_job(&mut job, file.rounds, file.agencies).map_err(refuse)?;
         if file.tables.is_some() && file.data.is_none() && file.partition.is_none() {
-            let text = "tables: says how your own tables are written, and here they are made up";
+            let text = "tables: describes the format of your own tables, but this scenario generates its tables";
             return Err(refuse(text.into()));
         }
         let format = file.tables.unwrap_or_default();
@@ -157,11 +157,11 @@ impl Scenario {
         let mut sources = sources.into_iter().flatten();
         let assets = file.assets.map(|assets| folder.join(assets));
         let (Some(source), None) = (sources.next(), sources.next()) else {
-            let text = "data: give either a folder or a [synthetic] section (or [synthetic_text], [synthetic_income], \
-                        [partition]), and one alone";
+            let text = "data: give exactly one source: a folder, or one of the sections [synthetic], [synthetic_text], \
+             [synthetic_income] and [partition]";
             return Err(refuse(text.into()));
         };
-        // What is dealt out lies in a new folder.
+        // Partitions go to a new folder, so look for assets beside the source table.
         let beside = match &source {
             DataSource::Partition(partition) => partition.table.parent().map(|to| to.join(ASSETS)),
             _ => None,
@@ -190,13 +190,13 @@ impl Scenario {
         })
     }
 
-    /// Chooses what the job's file has left open, now that the records of each agency are known. Says what was chosen.
+    /// Chooses the job's unset hyperparameters from the declared record counts, and describes the choices.
     pub fn settle(&mut self, declared: &[u64]) -> Option<String> {
         self.conditions.settle(&mut self.job, declared)
     }
 
-    /// Lines on partition, participation, attacks and defence, for whoever reads the results. Of faults the record says
-    /// more.
+    /// Describes the partition, participation, attacks and defence. Faults are omitted because the job log has more
+    /// detail.
     #[must_use]
     pub fn in_words(&self) -> Vec<String> {
         let partition = match &self.source {
@@ -207,8 +207,8 @@ impl Scenario {
         partition.into_iter().chain(others.in_words(&self.job)).collect()
     }
 
-    /// The folder of tables; makes them below `out` first if they are made up, dealt out, spoilt by an attack, or not
-    /// written as agencies' readers take them.
+    /// Returns the folder of tables. Tables that are generated, partitioned, poisoned or converted are first written
+    /// below `out`.
     ///
     /// # Errors
     /// If a table is missing or cannot be written.
@@ -216,7 +216,7 @@ impl Scenario {
         self.data_watched(out, &mut |_| ())
     }
 
-    /// As [`Scenario::data`]; `tell` hears what people should know about who got what.
+    /// Like [`Scenario::data`]. `on_note` receives notes on how the records were assigned.
     ///
     /// # Errors
     /// As [`Scenario::data`].
@@ -235,7 +235,7 @@ impl Scenario {
                 if own.unsplit_tables(agencies).is_some() {
                     tell("the folder has no test.csv, so a fifth of each agency's records is held out".to_owned());
                 }
-                // What lies in a user's folder stays as it is.
+                // Never modify the user's own folder.
                 if data == own.as_it_is() {
                     return Ok(data.with_assets(assets));
                 }
@@ -253,7 +253,7 @@ impl Scenario {
         Ok(data.with_assets(assets))
     }
 
-    /// How the user's own tables are written, as far as somebody had to say it.
+    /// Returns the format settings of the user's tables, unless they are all defaults.
     #[must_use]
     pub fn tables(&self) -> Option<TableFormat> {
         let format = match &self.source {
@@ -273,15 +273,15 @@ impl Scenario {
         }
     }
 
-    /// An error about an agency's table as one about the table that it was made of, if the mistake is in that.
+    /// Replaces an error about a derived table by the error in its source table, if there is one.
     #[must_use]
     pub fn explained(&self, error: SimulationError, spec: &DataSpec) -> SimulationError {
         if let Some(folder) = self.assets.as_ref().filter(|folder| !folder.is_dir()) {
             let (said, folder) = (error.to_string(), folder.display().to_string());
             if said.contains(&folder) {
                 return SimulationError::Data(format!(
-                    "the tokenizer and base model that the job names are looked for in {folder}, which is no folder: put \
-                     them there, or name another one with --assets"
+                    "the tokenizer and base model that the job names are looked for in {folder}, which is not a \
+                     folder: put them there, or name another one with --assets"
                 ));
             }
         }
@@ -300,7 +300,7 @@ impl Scenario {
     }
 }
 
-/// Reads a job file. What a base's name stands for is found on the way.
+/// Reads a job file, and resolves the name of its base model.
 ///
 /// # Errors
 /// The file, the field and what it must be.
@@ -395,7 +395,7 @@ mod tests {
         assert!(error.contains("job.toml") && error.contains("Kind identifies"), "{error}");
     }
 
-    /// A table of texts is dealt out, and the tokenizer stays where it is.
+    /// Partitioning a table of texts leaves the tokenizer in place.
     #[test]
     fn a_split_table_of_texts_finds_its_tokenizer() {
         let dir = tempfile::tempdir().unwrap();
@@ -425,7 +425,7 @@ mod tests {
         // The folder of the table itself, and then the usual one in it.
         assert!(load("assets = \".\"").unwrap() > 0);
         let problem = load("").unwrap_err();
-        assert!(problem.contains("which is no folder: put them there"), "{problem}");
+        assert!(problem.contains("which is not a folder: put them there"), "{problem}");
         std::fs::create_dir(dir.path().join("assets")).unwrap();
         write("assets/any.json", &learned.json);
         assert!(load("").unwrap() > 0);
@@ -475,21 +475,21 @@ mod tests {
         assert_eq!(scenario.conditions.attacks[0].agencies, [6]);
         assert_eq!(scenario.job.training.learning_rate, 1.25);
         for (from, to, expected) in [
-            ("agencies = 100", "agencis = 100", "unknown field `agencis`, is `agencies` meant?"),
-            ("cohort = 80", "cohorts = 80", "unknown field `cohorts`, is `cohort` meant?"),
+            ("agencies = 100", "agencis = 100", "unknown field `agencis`, did you mean `agencies`?"),
+            ("cohort = 80", "cohorts = 80", "unknown field `cohorts`, did you mean `cohort`?"),
             ("cohort = 80", "cohort = 70", "participation.cohort: 70"),
             (
                 "kind = \"scale\"",
                 "kind = \"scales\"",
-                "unknown variant `scales`, is `scale` meant?",
+                "unknown variant `scales`, did you mean `scale`?",
             ),
-            ("[[attacks]]", "[[attack]]", "unknown field `attack`, is `attacks` meant?"),
+            ("[[attacks]]", "[[attack]]", "unknown field `attack`, did you mean `attacks`?"),
             ("[partition]", "agencies = 4\n[partition]", "[partition] says how many there are"),
             ("[partition]", "protocol = \"full\"\n[partition]", "protocol: \"full\""),
             (
                 "[partition]",
                 "protocol = \"sum\"\n[partition]",
-                "unknown variant `sum`, is `sums` meant?",
+                "unknown variant `sum`, did you mean `sums`?",
             ),
             (
                 "[partition]",
@@ -523,12 +523,12 @@ mod tests {
         };
         for (from, to, expected) in [
             ("seed =", "sede =", "sede"),
-            ("seed =", "seeed =", "unknown field `seeed`, is `seed` meant?"),
+            ("seed =", "seeed =", "unknown field `seeed`, did you mean `seed`?"),
             ("records = [6000, ", "records = [", "or a single number for all"),
             ("job = \"toy-job.toml\"", "job = \"nowhere.toml\"", "nowhere.toml"),
-            ("seed =", "data = \"x\"\nseed =", "either a folder or a [synthetic]"),
-            ("seed =", "tables.decimal = \",\"\nseed =", "here they are made up"),
-            ("seed =", "tables.encodin = \"x\"\nseed =", "is `encoding` meant?"),
+            ("seed =", "data = \"x\"\nseed =", "give exactly one source"),
+            ("seed =", "tables.decimal = \",\"\nseed =", "this scenario generates its tables"),
+            ("seed =", "tables.encodin = \"x\"\nseed =", "did you mean `encoding`?"),
             ("[synthetic]", "[[vary]]\nmode = \"none\"\n[synthetic]", "vary: makes it a sweep"),
             ("seed = ", "seeds = ", "toy.toml` runs"),
             ("agencies = 5", "agencies = 4", "synthetic.agencies"),

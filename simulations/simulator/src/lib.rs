@@ -1,6 +1,6 @@
 //! The command line of `simulate`: options, commands, progress display and the privacy calculators.
 //!
-//! The work is done by the other crates of `simulations/`. This one must not know the daemons.
+//! The work is done by the other crates of `simulations/`. This one must not depend on the daemons.
 
 pub mod calculator;
 mod cli;

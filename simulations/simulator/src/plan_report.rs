@@ -1,7 +1,6 @@
-//! What a job would cost before anybody runs it: thresholds, noise, epsilon against each
-//! adversary, bytes.
+//! Reports a job's cost before it runs: thresholds, noise, epsilon against each adversary, and bytes.
 //!
-//! Derives the plan from the job file as every party does.
+//! The plan is derived from the job file exactly as every party derives it.
 
 use std::fmt;
 
@@ -15,7 +14,7 @@ use tributary_secagg::CHUNK_LANES;
 
 use crate::tuning_plan::TuningPlan;
 
-/// Declared records of an agency where nothing is known yet.
+/// Assumed declared records per agency if the counts are unknown.
 pub const ASSUMED_RECORDS: u64 = 10_000;
 
 /// A job's plan in numbers.
@@ -29,18 +28,18 @@ pub struct PlanReport {
     pub corrupt: u16,
     /// Signatures that make a quorum.
     pub quorum: u16,
-    /// Smallest survivor set that is opened.
+    /// Minimum number of survivors whose sum is unmasked.
     pub min_survivors: u16,
     /// Secure rounds, the statistics round included.
     pub rounds: u32,
     /// Attempts that are charged in advance.
     pub attempts: u32,
-    /// Evaluation rounds among the rounds, and attempts of theirs among the attempts; absent without any.
+    /// Number of evaluation rounds and of their attempts; absent without any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub evaluations: Option<[u32; 2]>,
     /// Parameters d of the model.
     pub parameters: usize,
-    /// Those of them that stay at the agencies.
+    /// Number of personalised parameters, which stay at the agencies.
     #[serde(skip_serializing_if = "is_zero")]
     pub personal: usize,
     /// The constant B that a summed gradient is divided by, in records.
@@ -55,7 +54,7 @@ pub struct PlanReport {
     /// Estimates for adapters on a pretrained language model.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tuning: Option<TuningPlan>,
-    /// What each line of a gate between groups of people needs.
+    /// The records needed by each criterion of the fairness gate.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gate: Vec<GateReport>,
     /// Privacy mode.
@@ -70,7 +69,7 @@ fn is_zero(parameters: &usize) -> bool {
     *parameters == 0
 }
 
-/// Each kind under its own name. Where there is no noise that is null, but what only some jobs have is left out.
+/// Serialises the noise by operation name. Operations without noise are null, except optional ones, which are omitted.
 fn by_kind<S: Serializer>(
     noise: &[(Operation, Option<NoiseReport>)],
     to: S,
@@ -98,23 +97,23 @@ pub struct NoiseReport {
     pub sampling_rate: f64,
 }
 
-/// What a line of the gate needs.
+/// The records needed by one criterion of the fairness gate.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct GateReport {
-    /// What is compared.
+    /// The compared metric.
     pub metric: Metric,
     /// The column of groups.
     pub by: String,
-    /// Held-out records of every group, of those that the metric is about.
+    /// Held-out records needed per group, counting only those to which the metric applies.
     pub records: f64,
 }
 
-/// What holds against one adversary.
+/// The privacy guarantee against one adversary.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct AdversaryReport {
-    /// Who looks.
+    /// The adversary.
     pub adversary: Adversary,
-    /// Noise shares that it does not know.
+    /// Number of noise shares unknown to the adversary.
     pub honest_shares: u16,
     /// Epsilon; absent if none can be stated.
     pub epsilon: Option<f64>,
@@ -133,7 +132,7 @@ pub fn tuning_plan(spec: &JobSpec, plan: &Plan, declared: &[u64]) -> Option<Tuni
 }
 
 impl PlanReport {
-    /// For a job and its declared records, in the order of the job's agencies.
+    /// Builds the report for a job and its declared records, in the order of the job's agencies.
     ///
     /// # Errors
     /// If no plan follows; the message names the section to change.
@@ -166,7 +165,7 @@ impl PlanReport {
             by: line.by.clone(),
             records: records.ceil(),
         };
-        // The book's number must exist: its error is the plan's.
+        // Fail if the epsilon for the budget ledger cannot be computed.
         plan.epsilon()?;
         Ok(Self {
             job: spec.name.clone(),
@@ -196,7 +195,7 @@ impl PlanReport {
 }
 
 impl PlanReport {
-    /// For people.
+    /// Returns the sections of the human-readable report.
     pub fn sections(&self) -> Vec<Section> {
         let n = self.agencies.len();
         let records: u64 = self.agencies.iter().map(|(_, records)| records).sum();

@@ -1,4 +1,4 @@
-//! The program `simulate`: reads the command line, does what it says, and gives the exit code.
+//! The entry point of `simulate`: parses the command line, runs the command, and returns the exit code.
 
 use std::process::ExitCode;
 
@@ -9,10 +9,10 @@ use tributary_process::told;
 
 use crate::{cli, commands};
 
-/// A piece of evidence was refused.
+/// Exit code for evidence that failed verification.
 const REFUSED: u8 = 3;
 
-/// Runs it with the arguments of this process.
+/// Runs the program with this process's arguments.
 pub fn run() -> ExitCode {
     run_matches(&command().get_matches())
 }

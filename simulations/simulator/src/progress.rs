@@ -1,6 +1,6 @@
-//! What is going on: a bar on a terminal for people, or a line of JSON for each event for programs.
+//! Progress reporting, as a bar on a terminal or as one JSON line per event.
 //!
-//! Commands report here and know no form.
+//! Commands report through this module, independently of the output format.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
-/// How often a line is drawn again.
+/// Redraw interval of the bar.
 const TICK: Duration = Duration::from_millis(120);
 
 /// How progress is shown.
@@ -20,18 +20,18 @@ pub enum Form {
     Bar,
     /// For programs: a line on standard error for each event.
     Json,
-    /// Not at all.
+    /// No progress output.
     #[value(name = "none")]
     Silent,
 }
 
-/// What programs are told.
+/// A progress event for JSON output.
 #[derive(Debug, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 enum Event<'a> {
-    /// In a few words.
+    /// A short description of the current step.
     Doing { text: &'a str },
-    /// So many rounds are certified; the last had so many agencies. Epsilon is what all so far cost.
+    /// The number of certified rounds, the agencies in the last one, and the cumulative epsilon.
     Round {
         round: u32,
         of: u32,
@@ -49,7 +49,7 @@ impl Event<'_> {
     }
 }
 
-/// Something that takes a while.
+/// A progress indicator for one phase.
 #[derive(Debug)]
 pub struct Progress {
     form: Form,
@@ -57,27 +57,27 @@ pub struct Progress {
     rounds: u32,
 }
 
-/// Steps without a length, of a command that has no choice of form.
+/// Starts a spinner for a command without a `--progress` option.
 pub fn steps() -> Progress {
     Form::Bar.steps()
 }
 
 impl Form {
-    /// Steps without a length.
+    /// Starts an indicator for steps of unknown length.
     pub fn steps(self) -> Progress {
         self.begin(None, "{spinner} {msg}  {elapsed}")
     }
 
-    /// Secure rounds. A bar moves from the beginning on, also while nothing is told of: before the first round agencies
-    /// look at the job and agree on keys, which takes a while where they are many.
+    /// Starts an indicator for secure rounds. The bar ticks from the start, because many agencies take a while to
+    /// accept the job and agree on keys.
     pub fn rounds(self, count: u32) -> Progress {
         let template = "{bar:32.blue} round {pos} of {len}  {msg}  {elapsed} (left {eta})";
         let progress = self.begin(Some(count), template);
-        progress.set_message("agencies look at the job and agree on keys");
+        progress.set_message("agencies check the job and agree on keys");
         progress
     }
 
-    /// All results are in this folder.
+    /// Reports that all results are in `out`.
     pub fn end(self, out: &Path) {
         self.tell(&Event::End { out: &out.to_string_lossy() });
     }
@@ -105,20 +105,20 @@ impl Form {
 }
 
 impl Progress {
-    /// Says in a few words what is done.
+    /// Reports the current step.
     pub fn set_message(&self, text: impl Into<String>) {
         let text = text.into();
         self.form.tell(&Event::Doing { text: &text });
         self.bar.set_message(text);
     }
 
-    /// So many rounds are there from an earlier run, and say nothing of how long the others take.
+    /// Skips `done` restored rounds without counting them in the time estimate.
     pub fn go_on(&self, done: u32) {
         self.bar.set_position(u64::from(done));
         self.bar.reset_eta();
     }
 
-    /// So many rounds are certified, the last with so many agencies; all together cost this epsilon.
+    /// Reports `done` certified rounds, the agencies in the last one, and the cumulative epsilon.
     pub fn round(&self, done: u32, agencies: usize, epsilon: Option<f64>) {
         self.form.tell(&Event::Round { round: done, of: self.rounds, agencies, epsilon });
         let spent = epsilon.map(|epsilon| format!(", epsilon {epsilon:.2}")).unwrap_or_default();
@@ -126,7 +126,7 @@ impl Progress {
         self.bar.set_message(format!("{agencies} agencies{spent}"));
     }
 
-    /// Takes it off the terminal.
+    /// Removes the bar from the terminal.
     pub fn finish_and_clear(&self) {
         self.bar.finish_and_clear();
     }

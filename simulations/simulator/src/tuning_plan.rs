@@ -1,4 +1,4 @@
-//! What tuning a pretrained language model takes, and whether it can learn through the noise.
+//! Estimates the resources for fine-tuning a pretrained language model, and whether its signal exceeds the noise.
 
 use serde::Serialize;
 use tributary_job::{JobSpec, Plan};

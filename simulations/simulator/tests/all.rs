@@ -1,4 +1,4 @@
-//! All integration tests of this crate as one program: each program more is linked by itself.
+//! All integration tests of this crate as one program, because every additional program must be linked separately.
 
 mod answer;
 mod attacks;

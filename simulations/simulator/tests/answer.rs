@@ -1,4 +1,4 @@
-//! A question to a federation of real engines in one process: its evidence gives the answer, and damaged evidence none.
+//! Runs a query with real engines in one process. Its evidence reproduces the answer, and damaged evidence is rejected.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

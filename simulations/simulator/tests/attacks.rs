@@ -1,5 +1,5 @@
-//! What attacks do to a model of thirty agencies, and what helps: the behaviour that their papers describe, on one
-//! made-up table that is dealt out.
+//! Tests that attacks and defences behave as their papers describe, on a synthetic table partitioned among thirty
+//! agencies.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -22,7 +22,7 @@ const BACKDOOR: &str = "[[attacks]]\nkind = \"backdoor\"\nshare = 0.1\ntarget = 
 const SCALE: &str = "[[attacks]]\nkind = \"scale\"\nshare = 0.1\n";
 const SIGNS: &str = "[[attacks]]\nkind = \"flip-signs\"\nshare = 0.1\nfactor = 10.0\n";
 
-/// The tables of the toy scenario, the largest of which is dealt out.
+/// The tables of the toy scenario, the largest of which is partitioned.
 static TOY: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
     let dir = tempfile::tempdir().unwrap();
     let toy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
@@ -37,7 +37,7 @@ static HONEST: LazyLock<Found> = LazyLock::new(|| run("", JOB));
 #[derive(Debug)]
 struct Found {
     auc: f64,
-    /// Of a backdoor.
+    /// The backdoor's success rate.
     success: Option<f64>,
     /// Agencies in the sum of each round of training.
     survivors: Vec<usize>,
@@ -85,7 +85,7 @@ fn run(sections: &str, job: &str) -> Found {
 }
 
 /// Bagdasaryan et al. 2020: three agencies in thirty are outvoted until they multiply what they send. Then the trigger
-/// nearly always works, while the model does well otherwise. Of nine groups they spoil three at most.
+/// nearly always works, while the model does well otherwise. Of nine groups they poison three at most.
 #[test]
 fn a_scaled_backdoor_gets_in_and_groups_keep_it_out() {
     let attack = format!("{BACKDOOR}{SCALE}");
@@ -96,8 +96,8 @@ fn a_scaled_backdoor_gets_in_and_groups_keep_it_out() {
     assert!(defended.success.unwrap() < 0.4 && defended.auc > HONEST.auc - 0.05, "{defended:?}");
 }
 
-/// Sun et al. 2019: a small bound on every vector costs the model little and most of the backdoor. It has to bind
-/// attackers' software, too.
+/// Sun et al. 2019: a small norm bound costs little accuracy and removes most of the backdoor. It must also be enforced
+/// on the attackers' software.
 #[test]
 fn a_bound_on_every_vector_weakens_a_backdoor() {
     let (attack, job) = (format!("{BACKDOOR}{SCALE}"), format!("{JOB}clip_norm = 0.3\n"));
@@ -127,7 +127,7 @@ fn a_few_wrong_labels_do_little_and_many_do_harm() {
     assert!(few > HONEST.auc - 0.03 && many < HONEST.auc - 0.02, "{few} {many} {HONEST:?}");
 }
 
-/// Fraboni et al. 2021: the others' model is hardly worse for those who only take it.
+/// Fraboni et al. 2021: free riders hardly degrade the shared model.
 #[test]
 fn free_riders_get_a_good_model() {
     let riders = run("[[attacks]]\nkind = \"free-rider\"\nshare = 0.3\nnoise = 0.5\n", JOB);
@@ -178,6 +178,6 @@ fn the_summary_says_how_often_a_trigger_works() {
         scenario: None,
     };
     let summary = finish(&task, &mut |_| ()).unwrap();
-    // Everybody teaches it.
+    // All agencies plant the backdoor.
     assert!(summary.backdoor_success.is_some_and(|share| share > 0.8), "{summary:?}");
 }

@@ -39,7 +39,7 @@ fn caught_with(effort: Effort, mutant: Mutant, by: &[&str]) {
     }
 }
 
-/// Enough for the black box to see half the noise without help.
+/// Enough repetitions for the black-box test alone to detect halved noise.
 const MORE: Effort = Effort { repetitions: 5000, ..SMALL };
 
 #[test]
@@ -154,7 +154,7 @@ fn empty_report() -> Report {
     Report { checks: Vec::new(), passed: true, ..BASE.clone() }
 }
 
-/// A report with only the planted rows of questions and evaluations.
+/// A report with only the planted rows of queries and evaluations.
 fn planted(pipeline: &mut dyn FilePipeline) -> Report {
     let mut report = empty_report();
     add_planted(&mut report, pipeline, LITTLE, &mut |_, _, _| {}).unwrap();
@@ -221,7 +221,7 @@ fn the_real_pipeline_passes_whatever_the_seed() {
     }
 }
 
-/// How often a right pipeline is called wrong: 300 audits, about two minutes in the release profile.
+/// Measures the false alarm rate on a correct pipeline: 300 audits, about two minutes in the release profile.
 ///
 /// `cargo test --release -p tributary-simulator --test all audit -- --ignored --nocapture`
 #[test]

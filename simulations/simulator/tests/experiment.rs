@@ -74,7 +74,7 @@ fn every_combination_is_trained_once_and_comes_to_the_same_whatever_runs_beside_
         let kept = kept.map(|text| serde_json::from_slice::<Value>(&text).unwrap());
         let keys: BTreeSet<String> = kept.map(|cell| cell["key"].to_string()).collect();
         assert_eq!(keys.len(), 14, "one cell would be taken for another");
-        // A second run finds everything.
+        // A second run finds all results in the cache.
         let again = run(dir.path(), text, 1).unwrap();
         assert_eq!(again, (table.clone(), vec!["preparing the tables".to_owned()]));
         (table, runs)
@@ -127,15 +127,15 @@ fn the_example_runs() {
 fn every_mistake_is_named_before_anything_is_trained() {
     let dir = tempfile::tempdir().unwrap();
     for (text, expected) in [
-        ("sees = 3", "unknown field `sees`, is `seeds` meant?"),
+        ("sees = 3", "unknown field `sees`, did you mean `seeds`?"),
         ("seeds = \"x\"", "a number of runs, or a list of seeds"),
         ("seeds = 0", "at least one"),
         ("compare = [\"poled\"]", "`pooled`"),
-        ("[[vary]]\nepsilom = 1", "unknown setting `epsilom`, is `epsilon` meant?"),
-        ("[[vary]]\nalgorithm = \"fedavgg\"", "unknown algorithm `fedavgg`, is `fedavg` meant?"),
+        ("[[vary]]\nepsilom = 1", "unknown setting `epsilom`; did you mean `epsilon`?"),
+        ("[[vary]]\nalgorithm = \"fedavgg\"", "unknown algorithm `fedavgg`; did you mean `fedavg`?"),
         ("[[vary]]\ntraining.round = 1", "training.round: unknown field `round`"),
-        ("[[vary]]\ntraining.round = 1", "is `rounds` meant?"),
-        ("[[vary]]\nmode = \"recrod\"", "unknown variant `recrod`, is `record` meant?"),
+        ("[[vary]]\ntraining.round = 1", "did you mean `rounds`?"),
+        ("[[vary]]\nmode = \"recrod\"", "unknown variant `recrod`, did you mean `record`?"),
         ("[[vary]]\nalgorithm = \"fedavg\"", "training.local"),
         ("[[vary]]\nagencies = 9", "9, but the job names 5"),
         ("[[vary]]\nrounds = 9\n[[vary]]\nrounds = 8", "give one of them a `name`"),
@@ -146,7 +146,7 @@ fn every_mistake_is_named_before_anything_is_trained() {
     assert!(!dir.path().join("cells").exists());
 }
 
-/// Through so many layers a step of this size makes numbers that no computer holds.
+/// With this many layers, a step of this size overflows.
 const DIVERGES: &str =
     "mode = \"none\"\nrounds = 3\nlearning_rate = 1e30\nmodel.hidden = [[8, 8, 8, 8]";
 
@@ -209,8 +209,8 @@ fn the_built_in_ones_leave_results_of_somebody_else_alone() {
     assert!(problem.contains("inventory.md: is your own file"), "{problem}");
 }
 
-/// What the scripts of `language` and `inventory` make of raw files: what is said in the end, and all tables by their
-/// names. Training ends at once, for want of libtorch and of an encoder. `None` without Python.
+/// Runs the preparation scripts of `language` and `inventory` on raw files, and returns each command's final message
+/// and tables. Training fails immediately without libtorch and an encoder. Returns `None` without Python.
 fn prepared(data: &Path, validation: bool) -> Option<[(String, BTreeMap<String, String>); 2]> {
     let (dir, trainer) = (tempfile::tempdir().unwrap(), TrainerKind::Reference);
     let outs = ["language", "inventory"].map(|name| dir.path().join(name));
@@ -312,7 +312,7 @@ fn small_files_become_tables_and_files_of_another_form_are_refused() {
     assert!(uses["va/train.csv"].starts_with(row), "{uses:?}");
     let held_out = uses["va/test.csv"].strip_prefix("impacting,text\n").unwrap();
     assert!(uses["test.csv"].contains(held_out));
-    // Held-out rows measure nothing while settings are chosen.
+    // Test rows are not used while hyperparameters are tuned.
     let [_, (_, chosen)] = prepared(dir.path(), true).unwrap();
     let rows = |tables: &BTreeMap<String, String>| -> usize {
         tables

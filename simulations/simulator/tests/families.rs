@@ -1,6 +1,7 @@
-//! Jobs of the families `cox`, `cnn`, `encoder` and `graph` from tables to released models, in every mode that they have.
+//! Jobs of the families `cox`, `cnn`, `encoder` and `graph` from tables to released models, in every mode that they
+//! have.
 //!
-//! The example jobs under `simulations/scenarios/demo` are the jobs; the tables are made up here.
+//! The example jobs under `simulations/scenarios/demo` are the jobs; the tables are generated here.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -176,7 +177,7 @@ fn is_long() -> bool {
     std::env::var_os("TRIBUTARY_ALL").is_some()
 }
 
-/// The first and the last of them; all in the long run.
+/// Returns the first and last job, or all of them in the long test run.
 fn tried<T>(jobs: [T; 5]) -> Vec<T> {
     let kept = jobs.into_iter().enumerate().filter(|(i, _)| is_long() || [0, 4].contains(i));
     kept.map(|(_, job)| job).collect()
@@ -219,7 +220,7 @@ fn images_are_learned_in_every_mode() {
     }
 }
 
-/// What a run says where this build or this choice has no libtorch.
+/// Checks the error when this build or the chosen trainer lacks libtorch.
 #[test]
 fn networks_of_ones_own_need_libtorch_and_say_so() {
     let text = r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#;
@@ -227,7 +228,7 @@ fn networks_of_ones_own_need_libtorch_and_say_so() {
     let model = (&serde_json::from_str(text).unwrap(), &data);
     let made = trainers::make(TrainerKind::Reference, model, &Assets::none());
     let problem = made.map(drop).unwrap_err().to_string();
-    assert!(problem.contains("no model of the family \"graph\""), "{problem}");
+    assert!(problem.contains("does not support the model family \"graph\""), "{problem}");
 }
 
 /// Texts of one letter, of four that there are.
@@ -240,7 +241,8 @@ fn letters(first: usize) -> String {
     text
 }
 
-/// As above with hidden tokens. Nothing learned is 5 bits a token; four letters, whichever it is, are 2.
+/// The same test with masked tokens. An untrained model needs 5 bits per token, and a uniform guess among four letters
+/// needs 2.
 #[test]
 fn gaps_are_filled_in_every_mode() {
     use tributary_job::spec::ModelSpec;
@@ -287,7 +289,7 @@ fn gaps_are_filled_in_every_mode() {
     }
 }
 
-/// What a stay costs: so much a day, less for each night, and a little chance.
+/// Generates stays whose cost rises with the days and falls with the nights, plus some noise.
 fn stays(first: usize, count: usize) -> String {
     let mut text = "person,days,nights,cost\n".to_owned();
     for i in first..first + count {
@@ -336,7 +338,7 @@ sampling_rate = 0.3
 [evaluation]
 "#;
 
-/// Costs are learned on a scale on which their spread is 1: who always says their mean is off by that.
+/// Costs are standardised, so always predicting the mean has an error of 1.
 #[test]
 fn numbers_are_learned_in_every_mode() {
     if !trainers::program_is_built() {
@@ -351,7 +353,7 @@ fn numbers_are_learned_in_every_mode() {
     ];
     for job in tried(jobs) {
         let dir = tempfile::tempdir().unwrap();
-        // Comparisons know nothing of modes and local steps: once is enough.
+        // Baselines do not depend on the privacy mode or local steps, so they are trained once.
         let compares = job.privacy.mode == PrivacyMode::Record;
         let summary = run(dir.path(), &job, (TrainerKind::Auto, compares), stays).unwrap();
         let what = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
@@ -364,7 +366,7 @@ fn numbers_are_learned_in_every_mode() {
         assert_eq!((summary.test_auc, summary.test_accuracy), (None, None));
         assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{what}");
         if !job.privacy.mode.is_private() {
-            // The agencies' own records say the same, and none of them is right or wrong.
+            // The agencies' held-out records give the same error, and a regression has no accuracy.
             let held_out = summary.held_out.as_ref().unwrap();
             assert!((held_out.log_loss - error.federated).abs() < 0.05, "{what}: {held_out:?}");
             assert_eq!(held_out.accuracy, None);

@@ -35,7 +35,7 @@ fn run(out: &Path, line: &str) -> Summary {
         declared: &declared,
         trainer: TrainerKind::Reference,
         seed: scenario.seed,
-        // With certificates, which the verdicts below speak of.
+        // Use the full protocol, because the verdicts below refer to certificates.
         conditions: &Conditions { protocol: Protocol::Full, ..Conditions::default() },
     };
     let outcome = rounds::run(&setup, &mut |_| ()).unwrap();
@@ -60,7 +60,7 @@ fn a_model_that_passes_ends_its_job_and_everything_says_so() {
     let dir = tempfile::tempdir().unwrap();
     let summary = run(dir.path(), "metric = \"accuracy\", difference = 0.9");
     let found = summary.fairness.as_ref().unwrap();
-    // Columns, four rounds of training, an evaluation and the counts; two more rounds would explain a gap.
+    // The statistics round, four training rounds, an evaluation and a fairness round. Attribution would add two more.
     assert!(found.passes() && found.attribution.is_none() && summary.rounds == 7, "{found}");
     let verdict = verify(dir.path(), None).unwrap().to_string();
     for part in ["7 of 9 certified", "left no gap to explain", "computed again", ": PASS"] {

@@ -1,4 +1,4 @@
-//! Signed releases as somebody gets them: alone, and beside the evidence of their job.
+//! Tests signed releases as a recipient gets them: alone, and with their job's evidence.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -26,12 +26,12 @@ use tributary_secagg::{Identity, hash};
 
 use crate::toy;
 
-/// A release that the checkers of its forms have accepted.
+/// A release that the validators of its formats have accepted.
 fn golden() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/model-files/tests/release")
 }
 
-/// Findings, and what is said if there are none.
+/// Returns the findings, and the text that is printed if there are none.
 fn verdict(dir: &Path, key: Option<&str>, evidence: Option<&Path>) -> (Vec<String>, String) {
     let evidence: Vec<PathBuf> = evidence.into_iter().map(Path::to_owned).collect();
     let verdict = verify(&Request { dir, aggregator_key: key, evidence: &evidence }).unwrap();
@@ -69,7 +69,7 @@ fn what_does_not_belong_to_a_release_is_named() {
         let file = file.unwrap();
         std::fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
     }
-    // What git adds is none of the release's, and says nothing about it.
+    // Git's own files are not part of the release, and are ignored.
     std::fs::create_dir(copy.path().join(".git")).unwrap();
     std::fs::write(copy.path().join(".git/config"), "[core]").unwrap();
     std::fs::write(copy.path().join(".gitattributes"), "*.safetensors filter=lfs").unwrap();
@@ -123,12 +123,12 @@ impl Released {
         RunDir::find(self.results.path()).unwrap()
     }
 
-    /// Releases the run's model, with whatever the aggregator makes of its lineage.
+    /// Releases the run's model after `change` has tampered with its lineage.
     fn write(&self, change: impl FnOnce(&mut Lineage)) {
         self.write_with(change, |_| ());
     }
 
-    /// The same with whatever it makes of the card.
+    /// Also lets `change_card` tamper with the model card.
     fn write_with(
         &self,
         change: impl FnOnce(&mut Lineage),
@@ -155,7 +155,7 @@ impl Released {
     }
 }
 
-/// Whoever has this name in the toy run.
+/// Returns the identity of the named party in the toy run.
 fn identity(name: &str) -> Identity {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
     rounds::identity(Scenario::load(&file).unwrap().seed, name).unwrap()
@@ -200,17 +200,17 @@ fn evidence_proves_a_release_and_names_what_it_says_otherwise() {
         assert!(text.contains(part), "{part}: {text}");
     }
 
-    // All of it signed, and still not true.
+    // A correctly signed but false lineage.
     released.write(|lineage| lineage.datasets[0].declared_records += 1);
     let (findings, _) = verdict(&dir, None, Some(run.root()));
     let said =
-        "lineage.json: .datasets[0].declared_records of job toy is not what the evidence gives";
+        "lineage.json: .datasets[0].declared_records of job toy does not match the evidence";
     assert_eq!(findings, [said]);
-    // Agencies that the job lets nobody name.
+    // The lineage names agencies although the job forbids it.
     released.write(|lineage| lineage.hides_agencies = false);
     let (findings, _) = verdict(&dir, None, Some(run.root()));
     assert!(matches!(&findings[..], [_, one] if one.contains(".hides_agencies")), "{findings:?}");
-    // That a dataset was withdrawn later no evidence of the job can know.
+    // The job's evidence cannot show that a dataset was withdrawn later.
     released.write(|lineage| lineage.datasets[0].withdrawn = Some("2026-12-05".into()));
     let (findings, text) = verdict(&dir, None, Some(run.root()));
     assert!(findings.is_empty() && text.contains("withdrawn on 2026-12-05\n"), "{findings:?}");
@@ -230,7 +230,7 @@ fn evidence_proves_a_release_and_names_what_it_says_otherwise() {
     assert!(verdict(&dir, None, None).0.len() > 2);
 }
 
-/// The aggregator can write any sums into a record that says that nobody has certified them.
+/// The aggregator can write any sums into a job log without round certificates.
 #[test]
 fn a_record_without_certificates_proves_no_release() {
     let released = Released::new();
@@ -287,7 +287,7 @@ fn a_release_that_does_not_tell_of_a_withdrawal_is_named() {
     assert!(findings.is_empty() && text.contains("withdrawn on 1970-01-02\n"), "{findings:?}");
 }
 
-/// Whoever is given a model need not read its card to see that somebody let it out.
+/// A recipient must see a waiver without having to read the model card.
 #[test]
 fn a_release_says_whether_its_model_treats_groups_alike() {
     let released = Released::new();
@@ -306,7 +306,7 @@ fn a_release_says_whether_its_model_treats_groups_alike() {
     }
 }
 
-/// A card that lies beside a run has no release around it.
+/// A model card beside a run is checked without a signed release.
 #[test]
 fn a_card_says_no_more_of_its_data_than_their_agencies() {
     let released = Released::new();
@@ -321,7 +321,7 @@ fn a_card_says_no_more_of_its_data_than_their_agencies() {
     assert!(card.contains("\"GRU\""), "{card}");
     std::fs::write(&path, card.replace("\"GRU\"", "\"NRES\"")).unwrap();
     let error = verify().unwrap_err().to_string();
-    assert!(error.contains("model-card.json: says something else of the terms"), "{error}");
+    assert!(error.contains("model-card.json: differs from the evidence on the terms"), "{error}");
 }
 
 /// Where every agency's software makes source statements, the aggregator can leave none out.

@@ -1,5 +1,4 @@
-//! Evaluations on the way of language models, of next tokens and of hidden ones: from windows that no round trains
-//! on to the card.
+//! Tests evaluation rounds of causal and masked language models, from held-out windows to the model card.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -61,7 +60,7 @@ fn run(scenario: &Scenario, out: &Path, mut visit: impl FnMut(&ModelState)) -> R
     .unwrap()
 }
 
-/// Without noise an evaluation says what a measurement on the held-out windows says, at every agency.
+/// Without noise, an evaluation equals a direct measurement on every agency's held-out windows.
 #[test]
 fn an_evaluation_says_what_the_held_out_windows_say() {
     says_what_the_held_out_windows_say("babble.toml");
@@ -112,7 +111,7 @@ fn says_what_the_held_out_windows_say(name: &str) {
     }
     let losses: Vec<f64> = points.iter().map(|p| p.measured.unwrap().log_loss.value).collect();
     assert!(losses.is_sorted_by(|a, b| a > b), "it learns: {losses:?}");
-    // The best is released, and the card speaks of bits.
+    // The best model is released, and its card reports the loss in bits.
     let card = ModelCard::of(&replayed.job, &replayed.state, replayed.sums());
     let card = card.unwrap().to_string();
     for part in
@@ -122,7 +121,7 @@ fn says_what_the_held_out_windows_say(name: &str) {
     }
 }
 
-/// With speakers hidden, noise and all; nothing gains 8 nats, so the second evaluation ends the job.
+/// Uses speaker-level privacy. No model improves by 8 nats, so the second evaluation ends the job.
 #[test]
 fn a_private_language_job_ends_early_by_its_evaluations() {
     if !trainers::program_is_built() {

@@ -1,5 +1,5 @@
-//! Evaluations on the way, from job to release: an early end, the best model, the card, the statement, and
-//! what of it cannot be forged.
+//! Tests evaluation rounds from job to release: early stopping, best-model selection, the card and the statement, and
+//! their tamper resistance.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -23,7 +23,7 @@ use tributary_scenario_loader::scenario::Scenario;
 const NEVER: StoppingSpec =
     StoppingSpec { metric: Metric::LogLoss, patience: 1, min_improvement: Some(8.0) };
 
-/// Nothing gains 8 nats, so the second evaluation ends the job; shared by the tests that only read.
+/// No model improves by 8 nats, so the second evaluation stops the job. Shared by the read-only tests.
 static STOPPED: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
     let dir = tempfile::tempdir().unwrap();
     run(dir.path(), Some(NEVER), Keep::Best);
@@ -33,7 +33,7 @@ static STOPPED: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
 fn run(out: &Path, stopping: Option<StoppingSpec>, keep: Keep) -> Summary {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/stopping.toml");
     let mut scenario = Scenario::load(&file).unwrap();
-    // With certificates, which some of these tests read about.
+    // Use the full protocol, because some of these tests check certificates.
     scenario.conditions.protocol = Protocol::Full;
     let evaluation = scenario.job.evaluation.as_mut().unwrap();
     assert_eq!((evaluation.every, evaluation.keep), (Some(5), Some(Keep::Best)));

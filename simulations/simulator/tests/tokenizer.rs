@@ -41,7 +41,7 @@ fn a_released_model_writes_the_text_of_the_next_jobs_tokenizer() {
     let TokenizerSpec::File { sha256, vocabulary } = &written.spec else { panic!() };
     assert_eq!(*sha256, file_sha256(&out).unwrap());
     assert!((300..=400).contains(vocabulary), "{vocabulary}");
-    // A model that has learned nothing writes any letter; many pairs come twice all the same.
+    // An untrained model generates random letters, but many pairs still repeat.
     assert!(written.bytes > 4_000 && written.tokens < written.bytes, "{written:?}");
     assert!(lines(&written.spec, &out).contains(sha256));
     // The same seed writes the same text.
@@ -50,7 +50,7 @@ fn a_released_model_writes_the_text_of_the_next_jobs_tokenizer() {
     job.data.text.as_mut().unwrap().tokenizer = written.spec;
     job.validate().unwrap();
 
-    // And a model with such a tokenizer writes the text of the one after, if the very file lies beside it.
+    // A model with this tokenizer can generate text for the next one, if the same tokenizer file is beside it.
     let folder = folder.path().join("next");
     std::fs::create_dir(&folder).unwrap();
     let (inputs, outputs) = (job.data.input_width(), job.data.output_width());
@@ -65,7 +65,7 @@ fn a_released_model_writes_the_text_of_the_next_jobs_tokenizer() {
     let next = run(&again, &|_| ()).unwrap();
     assert!(next.bytes > 4_000 && !next.excerpt.contains(char::is_control), "{next:?}");
 
-    // What is not a decoder writes nothing.
+    // A file that is not a decoder model is refused.
     let refused = run(&Options { model: out, ..options }, &|_| ()).unwrap_err().to_string();
     assert!(refused.contains("tokenizer.json"), "{refused}");
 }

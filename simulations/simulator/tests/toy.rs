@@ -34,7 +34,7 @@ fn run(out: &Path, change: impl FnOnce(&mut Scenario)) -> Summary {
     try_run(out, false, change).unwrap()
 }
 
-/// With the comparisons without a federation, which take longer than it does.
+/// Runs the scenario with baselines, which take longer than the federation.
 fn compared(out: &Path, change: impl FnOnce(&mut Scenario)) -> Summary {
     try_run(out, true, change).unwrap()
 }
@@ -124,7 +124,7 @@ fn a_lost_agency_is_named_and_comes_back() {
     assert_eq!(summary.attempts, 41, "no paid attempt was lost");
 }
 
-/// Masks cancel, and each agency draws what it would draw beside them: nothing but time is saved.
+/// Masks cancel and agencies make the same random draws without them, so skipping them only saves time.
 #[test]
 fn sums_without_masks_have_the_same_bits() {
     let dir = tempfile::tempdir().unwrap();
@@ -135,12 +135,12 @@ fn sums_without_masks_have_the_same_bits() {
     assert_eq!((open.survivors, open.dropped), (whole.survivors, whole.dropped));
     let said = verify(dir.path(), None).unwrap().to_string();
     assert!(said.contains("NOT CERTIFIED: vectors were added in the open"), "{said}");
-    // Nobody but a simulation may say so.
+    // Only a simulation that is marked as unmasked may have uncertified sums.
     edit(&dir.path().join("run/rounds.jsonl"), |text| text.replacen("unmasked", "epoch", 1));
     assert!(refusal(dir.path()).contains("rounds.jsonl"));
 }
 
-/// Two of the four numeric columns reach from -4 to 4 and are said to reach to a million.
+/// Two of the four numeric columns range from -4 to 4, but their declared bounds reach a million.
 #[test]
 fn bounds_that_are_far_too_wide_are_remarked_on() {
     let dir = tempfile::tempdir().unwrap();
@@ -167,7 +167,7 @@ fn the_federation_learns_with_privacy() {
         "{}",
         summary.pooled_quality().unwrap()
     );
-    // The claim is for all that was reserved; the record shows less.
+    // The stated epsilon covers all reserved attempts, although the job log shows fewer.
     let (spent, planned) = (summary.epsilon.unwrap(), summary.planned_epsilon.unwrap());
     assert!(spent == planned && planned <= 2.0, "{spent} {planned}");
     assert!(*summary.epsilon_by_round.last().unwrap() < planned);
@@ -226,7 +226,7 @@ fn the_model_is_whole_and_everything_verifies() {
     assert!(alone.contains("none given"), "{alone}");
 }
 
-/// Where a model comes from, and what people read of it.
+/// Tampers with the model's provenance metadata and with its card's page.
 #[test]
 fn a_model_or_a_page_that_tells_another_story_than_the_evidence_is_refused() {
     let dir = copy();
@@ -275,7 +275,7 @@ fn a_card_says_nothing_of_sums_whose_size_no_evidence_has() {
     let card = std::fs::read_to_string(dir.path().join("model-card.md")).unwrap();
     assert!(card.contains(" declared records together.\n") && !card.contains("no sum"), "{card}");
     verify(dir.path(), None).unwrap();
-    // Nor does the statement speak of noise and masks that there were not.
+    // The privacy statement also claims no noise or masking that was not used.
     let statement = |folder: &Path| {
         let statement = std::fs::read_to_string(folder.join("privacy-statement.json")).unwrap();
         let words = serde_json::from_str::<PrivacyStatement>(&statement).unwrap().in_words();
@@ -284,7 +284,7 @@ fn a_card_says_nothing_of_sums_whose_size_no_evidence_has() {
     let text = statement(dir.path());
     assert!(text.contains("without noise and without masks") && !text.contains("X25519"), "{text}");
     assert!(statement(RESULTS.path()).contains("A SIMULATION, which protects nobody"));
-    // With noise a sum has as many as the plan counts on.
+    // With noise, the card states the plan's minimum number of agencies per sum.
     let card = std::fs::read_to_string(RESULTS.path().join("model-card.md")).unwrap();
     assert!(card.contains("; no sum of fewer than 4 of them was opened."), "{card}");
 }
@@ -303,7 +303,7 @@ fn without_noise_and_with_a_loss_in_the_first_round_the_run_still_verifies() {
         };
         scenario.conditions.faults = vec![fault("isle", 0, 1), fault("north", 5, 6)];
     });
-    // The rounds in which somebody died were made again with everybody.
+    // Rounds in which a node crashed were repeated with all agencies.
     assert_eq!((summary.dropped.len(), summary.attempts), (0, summary.rounds + 2));
     assert!(summary.survivors.iter().all(|survivors| survivors.len() == 5));
     assert_eq!((summary.epsilon, summary.mode.as_str()), (None, "none"));
@@ -393,14 +393,14 @@ fn agencies_keep_a_layer_for_themselves() {
     let (north, isle) = (model("north"), model("isle"));
     assert_eq!((&north[..64], &isle[..64]), (&shared[..], &shared[..]));
     assert_ne!(north[64..], isle[64..]);
-    // The evidence alone verifies, and cannot say how good anybody's model is.
+    // The evidence verifies without the agencies' models, but cannot measure their quality.
     std::fs::remove_dir_all(run.root().join("models")).unwrap();
     let replayed = Replay::of(&run).unwrap();
     let problem = tributary_analysis::personal::models(&run, &replayed).unwrap_err();
     assert!(problem.to_string().contains("agency-node model export"), "{problem}");
 }
 
-/// Every mode runs through the same rounds, states itself and verifies.
+/// Every privacy mode runs the same rounds, is named in the results, and verifies.
 #[test]
 fn every_privacy_mode_runs_and_verifies() {
     let of = |mode: PrivacyMode| {
@@ -452,7 +452,7 @@ fn every_privacy_mode_runs_and_verifies() {
     let (local, _) = of(PrivacyMode::RecordLocal);
     let (central, _) = of(PrivacyMode::Central);
     assert_eq!([honest(&record), honest(&local), honest(&central)], [4, 1, 5]);
-    // What it costs to trust nobody, and what it costs not to trust the aggregator.
+    // Local DP needs more noise than distributed DP, which needs more than central DP.
     assert!(noise(&local) > 1.7 * noise(&record) && noise(&record) > 1.1 * noise(&central));
     assert_eq!(of(PrivacyMode::Person).0.about.unit, tributary_dp::Unit::Person);
     assert_eq!(of(PrivacyMode::Silo).0.about.unit, tributary_dp::Unit::Silo);
@@ -476,7 +476,7 @@ fn adaptive_clipping_finds_its_norm_and_verifies() {
     let state = Replay::of(&run).unwrap().state;
     let clip = 100.0 * state.clip_factor();
     assert!(clip < 3.0, "{clip}: {verdict}");
-    // Whoever was away got the moved clip norm with the state, and takes part again.
+    // The agency that was offline received the adapted clip norm with the state, and rejoined.
     assert_eq!(summary.survivors.last().map(Vec::len), Some(5));
     let fixed = Summary::read(&RESULTS.path().join("summary.json")).unwrap().test_auc.unwrap();
     let found = summary.test_auc.unwrap();
@@ -527,8 +527,8 @@ fn an_evaluation_round_says_what_the_test_table_says() {
     }
 }
 
-/// Compact encoding is a matter of the wire: the same privacy, about the same model, fewer bytes; with
-/// a count in the last coordinate, too.
+/// Compact encoding affects only transmission: the same privacy, a similar model and fewer bytes, also with a count in
+/// the last coordinate.
 #[test]
 fn compact_encoding_trains_as_well_on_fewer_bytes() {
     let wide = Summary::read(&RESULTS.path().join("summary.json")).unwrap();
@@ -650,7 +650,7 @@ fn a_statement_that_is_consistent_but_of_fewer_attempts_is_refused() {
     let mut fewer = truth.job().unwrap();
     let reserved = fewer.main.count;
     fewer.main.count = reserved - 1;
-    // What the record shows fits into the smaller reservation: only the plan gives it away.
+    // The logged attempts fit the smaller reservation, so only the plan exposes the false statement.
     let lie = PrivacyStatement::for_job(&fewer, truth.about).unwrap();
     let lie = lie.simulated(truth.simulation.unwrap());
     lie.verify().unwrap();
@@ -661,7 +661,7 @@ fn a_statement_that_is_consistent_but_of_fewer_attempts_is_refused() {
     let expected =
         format!("counts {} training releases, the plan reserves {reserved}", reserved - 1);
     assert!(error.contains(&expected), "{error}");
-    // And a record that shows more than the plan reserves has no statement at all.
+    // No statement can be built from a job log with more attempts than the plan reserves.
     replayed.record.end.as_mut().unwrap().attempts += reserved;
     let error = build(&replayed).unwrap_err().to_string();
     assert!(error.contains("more than the plan reserves"), "{error}");
@@ -683,5 +683,5 @@ fn the_report_tells_the_story_and_can_be_drawn_again() {
         text.lines().take(5).map(|line| format!("{line}\n")).collect()
     });
     let error = report::write(dir.path()).unwrap_err().to_string();
-    assert!(error.contains("not the record that summary.json was made from"), "{error}");
+    assert!(error.contains("not the job log that summary.json was made from"), "{error}");
 }

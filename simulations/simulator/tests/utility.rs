@@ -22,7 +22,7 @@ use tributary_training::local::{LocalTraining, Optimiser, Source, train};
 
 const HOSPITALS: [&str; 4] = ["cleveland", "hungarian", "switzerland", "va"];
 
-/// Keys of results that version 0.1.0 has kept of the raw files below, by their first digits.
+/// Prefixes of the cache keys that version 0.1.0 computed for the raw files below.
 const KEPT: [(&str, &str); 12] = [
     ("heart-pooled", "48c2ec71"),
     ("heart-none-0", "92c1d22d"),
@@ -186,7 +186,7 @@ fn from_raw_files_to_table_and_plot() {
         let svg = std::fs::read_to_string(out.join(format!("utility-{problem}.svg"))).unwrap();
         assert!(svg.starts_with("<svg xmlns") && svg.contains("record-local"), "{svg}");
     }
-    // What earlier programs have kept is found by the same keys, which hold the version.
+    // Results cached by earlier builds are found under the same keys, which include the version.
     for (cell, key) in KEPT.iter().filter(|_| env!("CARGO_PKG_VERSION") == "0.1.0") {
         let found = json(&out.join(format!("cells/{cell}.json")));
         assert!(found["key"].as_str().unwrap().starts_with(key), "{cell}: {}", found["key"]);
@@ -275,8 +275,8 @@ fn the_public_files_give_the_published_numbers_of_records() {
     }
 }
 
-/// On 1600 digits of other writers than those that measure, both trained alike without privacy: fewer
-/// than three quarters of the mistakes.
+/// Both models are trained identically, without privacy, on 1600 digits by writers outside the test set. The
+/// convolutional one makes fewer than three quarters as many errors.
 #[test]
 fn a_few_digits_are_told_apart_better_by_convolutions_than_by_softmax_regression() {
     let Some(dir) = public().filter(|_| trainers::program_is_built()) else { return };

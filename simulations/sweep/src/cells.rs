@@ -1,7 +1,7 @@
-//! The cells of an experiment: trained one after another or several at once, and each kept on disk as soon as it is
-//! finished, so that a stopped run goes on where it was.
+//! Runs a sweep's cells, sequentially or in parallel, and caches each result on disk so that an interrupted sweep can
+//! resume.
 //!
-//! A result is kept with a hash of all that it depends on. Knows no table and no measurement.
+//! A result is stored with a hash of all its inputs. This module is independent of tables and metrics.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -23,23 +23,23 @@ use tributary_federation::error::{SimulationError, json, make_folder, replace_fi
 use tributary_federation::parallel;
 use tributary_federation::rounds::{self, KeptRounds, Setup};
 
-/// Folder of results whose names others have now.
+/// Folder of results that were displaced by others of the same name.
 const EARLIER: &str = "earlier";
 
-/// What the folder of a cell's rounds ends in.
+/// Extension of the folder with a cell's saved rounds.
 const ROUNDS: &str = "rounds";
 
-/// Hears in a few words what is going on.
+/// Receives short progress messages.
 pub type ProgressCallback<'a> = &'a (dyn Fn(&str) + Sync);
 
-/// How many cells have a result, and how long the others will take, by what these took.
+/// The progress of a sweep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CellsDone {
-    /// Those that have one, also from earlier runs.
+    /// Cells with a result, including cached ones.
     pub done: usize,
-    /// All.
+    /// Total number of cells.
     pub of: usize,
-    /// Unknown before the first of this run is done.
+    /// Estimated remaining time; unknown until this run has finished a cell.
     pub left: Option<Duration>,
 }
 
@@ -47,12 +47,12 @@ pub struct CellsDone {
 #[derive(Debug)]
 pub struct ResultCache(PathBuf);
 
-/// A federation that has come to its end.
+/// The outcome of a finished federation.
 #[derive(Debug)]
 pub struct Trained {
-    /// What its evidence says, every certificate checked.
+    /// The verified replay of its evidence.
     pub replay: Replay,
-    /// Each agency's model, where tensors of it stay there; else empty.
+    /// Each agency's personalised model; empty if all tensors are shared.
     pub own: BTreeMap<String, Vec<f32>>,
     /// Epsilon of the plan; `None` without privacy.
     pub epsilon: Option<f64>,
@@ -61,17 +61,18 @@ pub struct Trained {
 }
 
 impl ResultCache {
-    /// Below the folder `cells` of a results folder.
+    /// Opens the cache in the `cells` subfolder of a results folder.
     pub fn new(out: &Path) -> Result<Self, SimulationError> {
         let folder = out.join("cells");
         make_folder(&folder)?;
         Ok(Self(folder))
     }
 
-    /// Takes each cell that is kept under its key, and trains the others, `jobs` at once. Returns the results in the
-    /// order of the cells and, as one that fails does not keep the others from being trained, how many did and why.
-    /// `cells` has the name and the key of each, and `train` is told the place of one among them. `count` hears of every
-    /// cell that is done.
+    /// Loads cached cells and trains the others, `jobs` at a time. A failed cell does not stop the rest. Returns the
+    /// results in cell order, and an error that summarises any failures.
+    ///
+    /// `cells` holds each cell's name and key. `train` receives a cell's index, and `count` is called after each
+    /// finished cell.
     pub fn run<T: Serialize + DeserializeOwned + Send>(
         &self,
         cells: &[(&str, String)],
@@ -98,11 +99,11 @@ impl ResultCache {
             };
             say(name);
             let failed = self.failed(name);
-            // Of an earlier run.
+            // Remove an earlier run's failure marker.
             drop(fs::remove_file(&failed));
             let result = train(at, &say).and_then(|one| self.keep(name, key, &one).map(|()| one));
             if result.is_err() {
-                // Where this cannot be written either, others take it for a cell that is still to come.
+                // If the marker cannot be written either, other tasks treat the cell as pending.
                 drop(replace_file(&failed, key.as_bytes()));
             }
             (at, result)
@@ -127,18 +128,18 @@ impl ResultCache {
         fs::read(self.failed(name)).is_ok_and(|found| found == key.as_bytes())
     }
 
-    /// Removes what killed runs have left of the cells of these names. For when none of them has to be trained any more.
+    /// Removes the leftovers of killed runs for the named cells. Call this only once all of them are finished.
     pub fn tidy(&self, names: &[&str]) {
         let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
         for path in entries.map(|entry| entry.path()) {
             let [stem, kind] =
                 [path.file_stem(), path.extension()].map(|part| part.and_then(OsStr::to_str));
             let stem = stem.unwrap_or_default();
-            // Another sweep may be at work here. Temporary names end in six letters.
+            // Another sweep may share this folder. Temporary names end in six random characters.
             let is_own = || {
                 names.iter().any(|name| stem.strip_prefix(name).is_some_and(|rest| rest.len() == 6))
             };
-            // Whoever is as quick may have removed it.
+            // Ignore errors: another task may have removed it first.
             match kind {
                 Some("run") if is_own() => drop(fs::remove_dir_all(&path)),
                 Some(ROUNDS) if names.contains(&stem) => drop(fs::remove_dir_all(&path)),
@@ -152,7 +153,7 @@ impl ResultCache {
     pub fn find<T: DeserializeOwned>(&self, name: &str, key: &str) -> Option<T> {
         let read = |path: PathBuf| fs::read(path).ok().filter(|text| key_of(text) == key);
         let text = read(self.path(name)).or_else(|| {
-            // Comparisons that train the job's own network have one key for all. Version 0.1.0 named some results without
+            // All baselines that train the job's own network share one key. Version 0.1.0 named some results without
             // their seed.
             let seeded = name.rsplit_once('-').filter(|(_, seed)| seed.parse::<u32>().is_ok());
             let names = [name, seeded.map_or(name, |(kind, _)| kind)];
@@ -165,7 +166,7 @@ impl ResultCache {
         serde_json::from_slice(&text).ok()
     }
 
-    /// Keeps a result, which has its `key` in a field of that name.
+    /// Stores a result, which must have its key in a field named `key`.
     pub fn keep(
         &self,
         name: &str,
@@ -175,7 +176,7 @@ impl ResultCache {
         self.put(name, key, &json(result)?)
     }
 
-    /// Puts a result in its place. What another sweep has there, whose cells have the same names, is kept under its key.
+    /// Writes a result. Another sweep's result of the same name is first archived under its key.
     fn put(&self, name: &str, key: &str, text: &[u8]) -> Result<(), SimulationError> {
         let path = self.path(name);
         if let Ok(other) = fs::read(&path)
@@ -187,9 +188,8 @@ impl ResultCache {
         replace_file(&path, text)
     }
 
-    /// Runs a federation and replays its evidence, which lies in this folder meanwhile. Its rounds are kept, so that a
-    /// sweep that was stopped goes on in the middle of a cell. `observe` is told of each round as it is certified, `visit`
-    /// of each state as it is replayed.
+    /// Runs a federation and replays its evidence from a temporary folder. Rounds are saved, so an interrupted sweep
+    /// resumes within a cell. `observe` receives each certified round, and `visit` each replayed state.
     pub fn train(
         &self,
         name: &str,
@@ -199,7 +199,7 @@ impl ResultCache {
     ) -> Result<Trained, SimulationError> {
         let mut kept = KeptRounds::open(&self.0.join(format!("{name}.{ROUNDS}")), setup)?;
         let outcome = rounds::run_watched(setup, &mut kept, observe, &mut |_| {}, &mut |_, _| {})?;
-        // With a name of its own: a task that was thought lost may still be at the same cell.
+        // Use a unique name, because a task that was presumed lost may still be training the same cell.
         let folder = tempfile::Builder::new().prefix(name).suffix(".run").tempdir_in(&self.0);
         let folder = folder.map_err(SimulationError::io(&self.0))?;
         let evidence = outcome.evidence.write(folder.path())?;
@@ -216,7 +216,7 @@ impl ResultCache {
         self.0.join(format!("{name}.json"))
     }
 
-    /// Has the key of a cell that failed.
+    /// Returns the path of a cell's failure marker, which holds its key.
     fn failed(&self, name: &str) -> PathBuf {
         self.0.join(format!("{name}.failed"))
     }
@@ -226,9 +226,9 @@ impl ResultCache {
     }
 }
 
-/// The key of a result; of anything else the hash.
+/// Returns a result's key, or the hash of a file without a valid key.
 fn key_of(text: &[u8]) -> String {
-    // It becomes the name of a file.
+    // The key is used as a file name, so accept only hex digits.
     let key = field(text, "key").filter(|key| key.bytes().all(|byte| byte.is_ascii_hexdigit()));
     key.unwrap_or_else(|| sha256(text))
 }
@@ -237,13 +237,13 @@ fn field(text: &[u8], name: &str) -> Option<String> {
     Some(serde_json::from_slice::<serde_json::Value>(text).ok()?.get(name)?.as_str()?.to_owned())
 }
 
-/// How long the others will take, by what the cells took that are done.
+/// Estimates the remaining time from the mean duration of the finished cells.
 fn left_of(done: usize, count: usize, started: Instant) -> Option<Duration> {
     let each = started.elapsed().checked_div(u32::try_from(done).ok()?)?;
     each.checked_mul(u32::try_from(count - done).ok()?)
 }
 
-/// The same in words.
+/// Formats the progress and remaining time as a suffix for status messages.
 fn ahead(done: usize, count: usize, started: Instant) -> String {
     let left = match left_of(done, count, started).map(|left| left.as_secs_f64()) {
         _ if count < 2 => return String::new(),

@@ -1,6 +1,7 @@
-//! Which records of a comparison are set aside, to say how long to train and which model counts.
+//! Selects a baseline's validation set, which controls early stopping and model selection.
 //!
-//! A tenth of them or, where job or scenario say whose records are, of the people. The test table takes no part.
+//! The set holds a tenth of the records, or a tenth of the people if the job or scenario identifies them. The test
+//! table is not used.
 
 use tributary_data::Dataset;
 use tributary_federation::error::SimulationError;
@@ -8,23 +9,23 @@ use tributary_federation::tables::data::{Tables, all_rows};
 
 use super::Contest;
 
-/// One record in so many is set aside.
+/// One in this many records is used for validation.
 const VALIDATION: usize = 10;
-/// Stretches of a table, about.
+/// Approximate number of contiguous blocks into which a table is divided.
 const STRETCHES: usize = 100;
 
-/// Rows of a dataset to train on, and rows set aside.
+/// The training rows and the validation rows of a dataset.
 pub(super) type Parts = (Vec<u32>, Vec<u32>);
 
-/// What decides about the rows of these agencies where the scenario kept people together and the job does not say
-/// whose a row is.
+/// Returns, for each row of these agencies, the per-person value that decides its side of the split. Applies only if
+/// the scenario partitioned by person and the job has no person column.
 pub(super) fn places(
     tables: &Tables,
     agencies: &[usize],
 ) -> Result<Option<Vec<Vec<f64>>>, SimulationError> {
     let mut all = Vec::new();
     for (agency, data) in agencies.iter().map(|at| &tables.silos[*at]) {
-        // Of a language model a row of the table is several records.
+        // For a language model, one table row yields several records.
         if data.persons().is_some() || data.is_language_model() {
             return Ok(None);
         }
@@ -36,15 +37,15 @@ pub(super) fn places(
     Ok(Some(all))
 }
 
-/// Sets a tenth of the rows of each dataset aside, or all rows of a tenth of the people: those of the job, or those
-/// with `places`. Rows that stand together in a table are often alike, as flights of one day are, so that single ones would
-/// flatter whatever learns by heart: the best of several models is chosen on whole stretches.
+/// Holds out a tenth of each dataset's rows, or all rows of a tenth of the people, as identified by the job or by
+/// `places`. Adjacent rows are often similar (the flights of one day, for example), so holding out single rows would
+/// favour models that memorise. Model selection therefore uses contiguous blocks.
 pub(super) fn split(
     data: &[&Dataset],
     places: Option<&[Vec<f64>]>,
     contest: Contest,
 ) -> Vec<Parts> {
-    // It follows from the person alone, who is on the same side at every agency.
+    // The side depends only on the person, so it is the same at every agency.
     let by_person = |percent: u32| -> Vec<Parts> {
         let share = f64::from(percent) / 100.0;
         let part = |(at, data): (usize, &&Dataset)| -> Parts {
@@ -61,9 +62,9 @@ pub(super) fn split(
         fitted && parts.iter().any(|(_, aside)| !aside.is_empty())
     };
     let known = places.is_some() || data.iter().all(|data| data.persons().is_some());
-    // Of a few people a tenth may be nobody: then it is the least share that is somebody.
+    // With few people, a tenth may be empty. Use the smallest share that selects at least one person.
     let found = known.then(|| (10..100).map(by_person).find(has_both)).flatten();
-    // Of one person alone some rows are better than none.
+    // With only one person, fall back to holding out rows.
     let stretch = |records: usize| match contest {
         Contest::SameNetwork => 1,
         Contest::Best => (records / STRETCHES).max(1),
@@ -72,7 +73,7 @@ pub(super) fn split(
     found.unwrap_or_else(|| data.iter().map(part).collect())
 }
 
-/// Every tenth stretch of so many rows.
+/// Holds out every tenth block of `block_rows` rows.
 fn every_tenth(records: usize, stretch: usize) -> (Vec<u32>, Vec<u32>) {
     let (mut fitted, mut aside) = (Vec::with_capacity(records), Vec::new());
     for row in 0..records {
@@ -112,7 +113,7 @@ mod tests {
         let (dir, agencies) = (tempfile::tempdir().unwrap(), ["a", "b"].map(str::to_owned));
         let plain = DataDir::new(dir.path());
         let dealt = plain.clone().of_persons(Some("who".into()));
-        // Of two people a tenth is nobody, and one alone is on both sides.
+        // With two persons a tenth rounds to zero, and a single person is in both the training and the validation set.
         for people in [200, 2, 1] {
             for (path, each) in [(plain.train("a"), 15), (plain.train("b"), 12), (plain.test(), 1)]
             {
@@ -121,7 +122,7 @@ mod tests {
                 std::fs::create_dir_all(path.parent().unwrap()).unwrap();
                 std::fs::write(path, "who,x,y\n".to_owned() + &rows).unwrap();
             }
-            // The job says whose a row is, or the scenario alone.
+            // The person column comes from the job, or only from the scenario.
             for (data, spec) in [(&plain, &spec), (&dealt, &unaware)] {
                 let tables = data.load(&agencies, spec).unwrap();
                 let places = places(&tables, &[0, 1]).unwrap();

@@ -1,9 +1,9 @@
-//! What the same records give without a federation and without privacy: from all of them pooled, at each agency alone,
-//! and handed from agency to agency.
+//! Baselines trained without federation or privacy: on the pooled records, on each agency's records, and by cyclic
+//! weight transfer.
 //!
-//! The comparison is meant to be a fair one for the baselines. It is the better of a network and of boosted trees, each
-//! trained until nothing helps any more; a tenth of their own training records that are set aside says how long, and which
-//! of the two counts. The test table takes no part in any choice.
+//! To keep the comparison fair, a baseline is the better of a network and boosted trees, each trained to convergence. A
+//! validation set of one tenth of the training records controls early stopping and selects between the two. The test
+//! table influences no choice.
 
 mod aside;
 mod network;
@@ -27,44 +27,44 @@ use tributary_federation::trainers::{self, TrainerKind};
 
 pub use network::Passes;
 
-/// What takes the place of a model that only federations train.
+/// Hidden layer widths of the baseline network when the job's own model can only be trained by a federation.
 const USUAL_NETWORK: [u32; 1] = [32];
 
-/// What a comparison is trained with.
+/// The models that are trained for a baseline.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Contest {
-    /// The job's own network, in a few passes: for experiments about what the federation itself costs.
+    /// The job's own network, trained for a few passes. This isolates the cost of federation itself.
     SameNetwork,
-    /// The better of that network, trained to the end, and of boosted trees.
+    /// The better of the job's network, trained to convergence, and boosted trees.
     #[default]
     Best,
 }
 
-/// A model of a comparison, measured on each test table.
+/// A baseline model's results on each test table.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Trained {
-    /// What it is, for people.
+    /// Display name of the model family.
     pub name: &'static str,
-    /// Its quality.
+    /// Metrics on each test table.
     pub measured: Vec<Evaluation>,
-    /// Mean loss on the records set aside, by which models are chosen.
+    /// Mean validation loss, by which models are ranked.
     loss: f64,
 }
 
-/// All models that were trained on the same records, the one that counts first.
+/// The models trained on the same records, best first.
 pub type Compared = Vec<Trained>;
 
 /// Baselines, measured on the test table.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Baselines {
-    /// All records in one place; empty where nothing is compared.
+    /// Models trained on the pooled records; empty if baselines are disabled.
     pub pooled: Compared,
-    /// Each agency alone, in the order of the roster.
+    /// Models trained on each agency's own records, in roster order.
     pub silos: Vec<(String, Compared)>,
 }
 
-/// Trains and measures all baselines; `done` hears how many of how many are trained. Deterministic.
+/// Trains and evaluates all baselines deterministically. `done` receives the completed and total counts.
 ///
 /// # Errors
 /// If a trainer fails.
@@ -75,7 +75,7 @@ pub fn run(
     done: &(dyn Fn(usize, usize) + Sync),
 ) -> Result<Baselines, SimulationError> {
     let all: Vec<usize> = (0..tables.silos.len()).collect();
-    // The largest first, so that no thread is left with it at the end.
+    // The largest group goes first, so that it does not finish long after the others.
     let alone = all.iter().map(|at| vec![*at]);
     let groups: Vec<Vec<usize>> = [all.clone()].into_iter().chain(alone).collect();
     let with = Baseline { job, kind, tables, contest: Contest::Best };
@@ -85,8 +85,8 @@ pub fn run(
     Ok(Baselines { pooled, silos: names.zip(compared).collect() })
 }
 
-/// Trains on the records of each group of agencies, on as many threads as trainers work at a time, and measures what
-/// counts on each of these tables. Deterministic.
+/// Trains baselines on the records of each group of agencies, and evaluates each group's best model on every test
+/// table. Uses one thread per concurrent trainer. The result is deterministic.
 ///
 /// # Errors
 /// If a trainer fails.
@@ -102,9 +102,9 @@ pub fn train(
     Ok(compared.into_iter().filter_map(best).collect())
 }
 
-/// Cyclic weight transfer (Chang et al. 2018, "Distributed deep learning networks among institutions for
-/// medical imaging"): one model goes from agency to agency, a pass at each, in cycles; the best by the
-/// records set aside. Everybody sees everybody's model. Measured on each of these tables. Deterministic.
+/// Trains by cyclic weight transfer (Chang et al. 2018, "Distributed deep learning networks among institutions for
+/// medical imaging"): one model visits the agencies in turn, for one pass at each, so every agency sees the others'
+/// updates. The model with the lowest validation loss is evaluated on every test table. The result is deterministic.
 ///
 /// # Errors
 /// If a trainer fails.
@@ -119,7 +119,7 @@ pub fn cyclic(
     Ok(with.network(&all, &with.parts(&all)?, tests, true)?.measured)
 }
 
-/// The network of a job, or what many would take in the place of another model.
+/// Returns the job's network, or a conventional substitute if the job trains trees.
 fn network_of(model: &ModelSpec) -> Cow<'_, ModelSpec> {
     match model {
         ModelSpec::Trees(trees) if !trees.intervals.is_empty() => {
@@ -130,7 +130,7 @@ fn network_of(model: &ModelSpec) -> Cow<'_, ModelSpec> {
     }
 }
 
-/// What people call it.
+/// Returns the display name of a baseline network.
 fn name_of(model: &ModelSpec) -> &'static str {
     match model {
         ModelSpec::Mlp(Mlp { hidden }) if hidden.is_empty() => "logistic regression",
@@ -147,7 +147,7 @@ struct Baseline<'a> {
 }
 
 impl Baseline<'_> {
-    /// `through` hears how many groups of how many are done.
+    /// Trains the baselines of each group. `on_progress` receives the completed and total group counts.
     fn train(
         &self,
         groups: &[Vec<usize>],
@@ -161,14 +161,14 @@ impl Baseline<'_> {
             .collect()
     }
 
-    /// All models from the records of these agencies.
+    /// Trains all candidate models on the records of `agencies`, and ranks them.
     fn compare(&self, agencies: &[usize], tests: &[&Dataset]) -> Result<Compared, SimulationError> {
         let parts = self.parts(agencies)?;
         let mut all = vec![self.network(agencies, &parts, tests, false)?];
         if self.contest == Contest::Best {
             all.extend(self.trees(agencies, &parts, tests));
         }
-        // What is no number is the worst.
+        // A NaN loss ranks last.
         all.sort_by(|a, b| a.loss.total_cmp(&b.loss));
         Ok(all)
     }
@@ -177,13 +177,13 @@ impl Baseline<'_> {
         agencies.iter().map(|at| &self.tables.silos[*at].1).collect()
     }
 
-    /// Of each agency the rows to train on, and those set aside.
+    /// Returns each agency's training and validation rows.
     fn parts(&self, agencies: &[usize]) -> Result<Vec<aside::Parts>, SimulationError> {
         let places = places(self.tables, agencies)?;
         Ok(split(&self.data(agencies), places.as_deref(), self.contest))
     }
 
-    /// The network, trained on all records mixed or `in_turns`.
+    /// Trains the network on all records mixed or, with `in_turns`, on one agency after another.
     fn network(
         &self,
         agencies: &[usize],
@@ -207,7 +207,7 @@ impl Baseline<'_> {
         Ok(Trained { name: name_of(model), measured: measured.collect::<Result<_, _>>()?, loss })
     }
 
-    /// Boosted trees, where one would take them.
+    /// Trains boosted trees, if they suit the data.
     fn trees(
         &self,
         agencies: &[usize],

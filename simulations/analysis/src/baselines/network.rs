@@ -1,6 +1,6 @@
-//! Trains the network of a comparison.
+//! Trains a baseline network.
 //!
-//! Its means and variances are exact. Knows which records are set aside, and not why.
+//! Features are normalised with exact means and variances. The caller chooses the validation rows.
 
 use std::num::{NonZeroU32, NonZeroUsize};
 
@@ -19,23 +19,23 @@ use super::aside::Parts;
 
 /// Records per step.
 const BATCH: usize = 256;
-/// Most passes over the records of a network that is trained like the others.
+/// Maximum passes over the records, unless the network is trained to convergence.
 const MAX_PASSES: u32 = 12;
-/// Its passes without a better validation loss before training stops.
+/// Passes without a better validation loss before training stops.
 const PATIENCE: u32 = 2;
-/// Fewest steps of a pass: small tables are gone through several times.
+/// Minimum steps per pass. Small tables are repeated to reach it.
 const MIN_STEPS: usize = 100;
-/// Its learning rate of the first pass; the p-th has this over `1 + p / 2`.
+/// Learning rate of the first pass. Pass `p` divides it by `1 + p / 2`.
 const LEARNING_RATE: f32 = 0.05;
 /// Heavy-ball momentum.
 const MOMENTUM: f32 = 0.9;
-/// Where numbers are learned in place of both: Adam's steps do not grow with the differences, which have no bound.
+/// Learning rate for regression, which uses Adam because its steps do not grow with the unbounded residuals.
 const ADAM_RATE: f32 = 0.005;
-/// Most passes of a network that is trained to the end.
+/// Maximum passes when a network is trained to convergence.
 const MOST_PASSES: u32 = 60;
-/// How often it goes back to its best parameters, with half of the learning rate, before training ends.
+/// Number of times that training restores the best parameters and halves the learning rate before it stops.
 const HALVINGS: u32 = 5;
-/// How a language model trains where the job says nothing about training at the agency.
+/// Hyperparameters of a language model if the job does not configure local training.
 const LANGUAGE: LocalSpec = LocalSpec {
     epochs: 1,
     batch_size: 32,
@@ -47,24 +47,24 @@ const LANGUAGE: LocalSpec = LocalSpec {
     scaffold: false,
 };
 
-/// How a model of texts trains in one place: with Adam, and without a word on when to stop.
+/// Schedule for training a text model centrally, with Adam and without early stopping.
 #[derive(Debug, Clone, Copy, PartialEq, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Passes {
     /// Passes over the records.
     pub count: NonZeroU32,
     batch_size: NonZeroUsize,
-    /// Of the first pass.
+    /// Learning rate of the first pass.
     learning_rate: f32,
-    /// Factor of the rate from pass to pass; absent, the rate falls to zero in equal steps.
+    /// Factor applied to the learning rate after each pass. If absent, the rate falls linearly to zero.
     decay: Option<f32>,
 }
 
 impl Passes {
-    /// Trains on the records of some agencies. `visit` sees what each pass came to.
+    /// Trains on the given datasets, and calls `visit` with the parameters after each pass.
     ///
     /// # Errors
-    /// If the trainer fails, or what `visit` returns.
+    /// If the trainer or `visit` fails.
     pub fn train(
         &self,
         trainer: &mut dyn Trainer,
@@ -94,16 +94,16 @@ impl Passes {
     }
 }
 
-/// How a baseline trains.
+/// The training schedule of a baseline.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Recipe {
-    /// Rows of a table: in a few passes.
+    /// Tabular classification, for a few passes.
     Table,
-    /// Until smaller steps no longer help, either.
+    /// Tabular classification, until a smaller learning rate no longer helps.
     ToTheEnd,
-    /// The same where their numbers are learned.
+    /// Tabular regression.
     Numbers,
-    /// Text: as an agency would between two rounds, for so many rounds.
+    /// Text: an agency's local training, repeated for this many rounds.
     Language(LocalSpec, u32),
 }
 
@@ -126,7 +126,7 @@ impl Recipe {
         }
     }
 
-    /// The settings of a pass over so many records, after so many passes in vain.
+    /// Returns the hyperparameters of a pass over `records` records, after `stalled_passes` passes without improvement.
     fn settings(self, (pass, vain): (u32, u32), records: usize) -> LocalTraining {
         let seed = u64::from(pass);
         match self {
@@ -168,8 +168,8 @@ impl Recipe {
     }
 }
 
-/// Trains pass by pass, on all records mixed or on one dataset after the other. Returns the parameters with the least
-/// loss on the records set aside, and that.
+/// Trains pass by pass, on all records mixed or on one dataset after another. Returns the parameters with the lowest
+/// validation loss, and that loss.
 pub(super) fn fit(
     trainer: &mut dyn Trainer,
     (data, rows): (&[&Dataset], &[Parts]),

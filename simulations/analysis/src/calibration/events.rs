@@ -1,6 +1,6 @@
-//! What censored times to an event say without any model: the rate of the event, and the loss of a constant prediction.
+//! Model-free estimates from censored times to an event: the event rate, and the loss of a constant prediction.
 //!
-//! A label is the time of the event, or minus the time up to which it had not come.
+//! A label is the time of the event, or the negated censoring time.
 
 use tributary_training::survival::follow_up::Intervals;
 
@@ -9,7 +9,7 @@ use tributary_training::survival::follow_up::Intervals;
 pub(super) struct EventRate {
     pub(super) rate: f64,
     /// Uncensored records that would give an estimate as precise: those still at risk over the survival (Peto et al.
-    /// 1977). It is 0 if every survivor was censored early, and then the rate says nothing.
+    /// 1977). It is 0 if every survivor was censored early, and then the rate is uninformative.
     pub(super) effective_records: f64,
 }
 

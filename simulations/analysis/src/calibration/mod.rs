@@ -15,7 +15,7 @@ use tributary_training::scoring::amounts::in_units;
 
 use tributary_federation::tables::data::all_rows;
 
-/// Fewest records in a group of the curve, on average.
+/// Minimum average number of records in a group of the curve.
 const MIN_GROUP_RECORDS: usize = 40;
 
 /// A record's prediction and its label.
@@ -36,7 +36,8 @@ enum Estimator {
 #[derive(Debug, Clone, Copy)]
 struct Comparer {
     estimator: Estimator,
-    /// Mean number of records of a person. They may all say the same, so sampling variances are multiplied by it.
+    /// Mean number of records of a person. A person's records may be perfectly correlated, so sampling variances are
+    /// multiplied by it.
     records_per_person: f64,
 }
 
@@ -126,7 +127,8 @@ impl Comparer {
     fn amounts(self, outcome: String, pairs: Vec<Pair>) -> (Vec<Mean>, Vec<Comparison>) {
         let overall = self.compare(&pairs);
         let spread = average(&pairs, |(_, label)| (label - overall.observed).powi(2)).sqrt();
-        // A share of the mean says nothing about labels with both signs, and too little about labels far from 0.
+        // A tolerance relative to the mean is meaningless for labels of both signs, and too wide for labels far
+        // from 0.
         let is_signed = pairs.iter().any(|(_, label)| *label < 0.0);
         let scale = if is_signed { spread } else { spread.min(overall.observed) };
         (vec![Mean::new(outcome, overall, scale, 1)], self.curve(pairs))

@@ -1,4 +1,4 @@
-//! The columns of a model: the inputs that each becomes, and the values that rows have there, in the table's own units.
+//! Maps a model's columns to its inputs, and recovers column values in the table's own units.
 
 use std::ops::Range;
 
@@ -7,33 +7,33 @@ use tributary_job::spec::{DataSpec, FeatureSpec, ModelSpec, Scale, Transform};
 
 use super::Value;
 
-/// Most values of a column whose effect is measured.
+/// Maximum number of points on a column's curve.
 pub(super) const POINTS: usize = 20;
 
-/// Widest block whose columns have a meaning each; a wider one is an image or a signal.
+/// Maximum width of a block whose columns are individually meaningful. A wider block is an image or a signal.
 const WIDEST_BLOCK: u32 = 64;
 
-/// Decimals with which a number may have been written.
+/// Maximum decimal places tried when recovering a number.
 const MOST_DECIMALS: i32 = 9;
 
 /// A column.
 pub(super) struct Column<'a> {
     pub(super) name: String,
-    /// Its place among the inputs of a row.
+    /// The column's range within a row's model inputs.
     pub(super) inputs: Range<usize>,
-    /// Its place among the columns of a dataset.
+    /// The column's index in the dataset.
     pub(super) place: usize,
     kind: Kind<'a>,
 }
 
 enum Kind<'a> {
-    /// With public bounds, and how they scale a cell.
+    /// A numeric column, with its public bounds and scaling.
     Number((f64, f64), Scale),
-    /// With its values.
+    /// A categorical column, with its values.
     Category(&'a [String]),
 }
 
-/// The columns that a model reads; `None` where these are texts or images, or where it learns them.
+/// Returns the model's feature columns, or `None` for text, images and unlabelled data.
 pub(super) fn columns<'a>(model: &ModelSpec, spec: &'a DataSpec) -> Option<Vec<Column<'a>>> {
     let is_wide = |feature: &FeatureSpec| matches!(feature, FeatureSpec::Block { count, .. } if *count > WIDEST_BLOCK);
     let is_image = matches!(model, ModelSpec::Cnn(_)) || spec.features.iter().any(is_wide);
@@ -63,7 +63,8 @@ pub(super) fn columns<'a>(model: &ModelSpec, spec: &'a DataSpec) -> Option<Vec<C
 }
 
 impl Column<'_> {
-    /// The values whose effect is measured, each with the place in `rows` of one that has it. Missing cells have none.
+    /// Returns the values at which the effect is measured, each with the index in `rows` of a row that has it. Missing
+    /// cells are skipped.
     pub(super) fn values(&self, table: &Columns<'_>, rows: &[u32]) -> Vec<(Value, usize)> {
         let cells = rows.iter().enumerate().map(|(at, row)| (table.cell(*row, self.place), at));
         let cells: Vec<_> = cells.filter(|(cell, _)| !cell.is_nan()).collect();
@@ -77,7 +78,7 @@ impl Column<'_> {
     }
 }
 
-/// All different cells if they are few, otherwise quantiles.
+/// Returns all distinct cells if there are few, and otherwise quantiles.
 fn spread(mut cells: Vec<(f32, usize)>) -> Vec<(f32, usize)> {
     let distinct = |mut cells: Vec<(f32, usize)>| {
         cells.dedup_by(|a, b| a.0 == b.0);
@@ -98,7 +99,7 @@ fn spread(mut cells: Vec<(f32, usize)>) -> Vec<(f32, usize)> {
     if found.len() > 2 { found } else { quantiles(&all) }
 }
 
-/// The values that most rows have, from the most frequent one on.
+/// Returns the most frequent values, in descending order of frequency.
 fn most_frequent(values: &[String], cells: &[(f32, usize)]) -> Vec<(Value, usize)> {
     let mut found: Vec<(usize, usize, &String)> = Vec::new();
     for (code, value) in values.iter().enumerate() {
@@ -112,12 +113,12 @@ fn most_frequent(values: &[String], cells: &[(f32, usize)]) -> Vec<(Value, usize
     found.into_iter().map(|(_, at, value)| (Value::Category(value.clone()), at)).collect()
 }
 
-/// The shortest number that becomes this cell: most likely what the table has.
+/// Returns the shortest decimal that scales to `cell`, which is most likely the table's original value.
 fn written(scale: &Scale, (min, max): (f64, f64), cell: f32) -> f64 {
     let exact = f64::from(scale.least(cell)).clamp(min, max);
     let rounded = (0..=MOST_DECIMALS).map(|decimals| {
         let power = 10_f64.powi(decimals);
-        // Zero has no sign.
+        // Adding 0.0 normalises negative zero.
         (exact * power).round() / power + 0.0
     });
     let mut fits = rounded.filter(|value| scale.holds(*value) && scale.apply(*value) == cell);

@@ -1,8 +1,9 @@
-//! What matters to a model of columns: how much worse it predicts without each, and how its answers follow their values.
+//! Feature importance and feature effects of a tabular model.
 //!
-//! Importance is that of permutation (Breiman 2001, "Random forests", section 10), an effect is a partial dependence
-//! (Friedman 2001, "Greedy function approximation", section 8.2). Both speak of the rows of a table that lies in one place,
-//! and of the model, not of causes. Knows a trainer and its inputs, but neither rounds nor pages.
+//! Importance is permutation importance (Breiman 2001, "Random forests", section 10), and an effect is a partial
+//! dependence (Friedman 2001, "Greedy function approximation", section 8.2). Both are computed on a local table, and
+//! describe the model rather than causes. This module uses a trainer and its inputs, and is independent of rounds and
+//! reports.
 
 mod column;
 mod predictor;
@@ -20,16 +21,16 @@ use predictor::{ForestPredictor, InputPredictor, Predictor};
 use sample::Sample;
 use tributary_federation::draws::{shuffle, stream};
 
-/// Most rows that are asked about.
+/// Maximum number of sampled rows.
 const ROWS: usize = 2000;
 
-/// Fewest rows of which a mean says something.
+/// Minimum number of rows for a meaningful mean.
 const FEWEST_ROWS: usize = 100;
 
-/// Multiplications that the answers may take: 2 seconds, at the 20 billion in a second that one core was seen to do.
+/// Multiplications allowed for all predictions: 2 seconds at the measured 20 billion per second of one core.
 const EFFORT: f64 = 4e10;
 
-/// Multiplications that take as long as a level of a tree, about.
+/// Approximate cost of traversing one tree level, in multiplications.
 const LEVEL: usize = 16;
 
 /// Columns whose effect is measured: the most important ones.
@@ -38,46 +39,46 @@ const CURVES: usize = 10;
 /// Classes whose probabilities are shown: the most frequent ones.
 const CLASSES: usize = 3;
 
-/// Rows and orders follow from it.
+/// Seed for row sampling and permutations.
 const SEED: u64 = 1;
 
-/// What matters to a model, by its answers to rows of the test table.
+/// Feature importance and partial dependence, measured on rows of the test table.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Effects {
-    /// Rows that were asked about.
+    /// Number of sampled rows.
     pub rows: u64,
-    /// The loss on them.
+    /// Loss on the sampled rows.
     pub loss: f64,
     /// Every column, the most important first.
     pub importance: Vec<Importance>,
-    /// What the means of the curves are of, such as the probability of a class.
+    /// Names of the outputs that the curves show, such as the probability of a class.
     pub answers: Vec<String>,
     /// The effect of the most important columns, in the same order.
     pub curves: Vec<Curve>,
 }
 
-/// How much a model needs a column.
+/// The permutation importance of a column.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Importance {
     /// The column.
     pub column: String,
-    /// By how much the loss rises when its cells are shuffled among the rows.
+    /// Increase in loss when the column's cells are shuffled among the rows.
     pub loss_rise: f64,
 }
 
-/// How the answers follow a column.
+/// The partial dependence of the predictions on a column.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Curve {
     /// The column.
     pub column: String,
-    /// Numbers ascending, categories from the most frequent one on.
+    /// Points by ascending number, or by descending category frequency.
     pub points: Vec<Point>,
 }
 
-/// The answers if all rows had one value.
+/// The mean predictions when every row is given the same value.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Point {
@@ -87,18 +88,18 @@ pub struct Point {
     pub means: Vec<f64>,
 }
 
-/// A value of a column, as the table has it.
+/// A column value in the table's own units.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Value {
-    /// Of a column of numbers.
+    /// A value of a numeric column.
     Number(f64),
-    /// Of a category.
+    /// A value of a categorical column.
     Category(String),
 }
 
-/// Asks a model, or the models of several agencies, whose answers are then taken together. `None` of texts, images and
-/// numbers without a label, of a model that is too large for this, and of one that is not finite.
+/// Measures the feature effects of one model, or the average over several agencies' models. Returns `None` for text,
+/// images and unlabelled data, and for a model that is too large or not finite.
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -170,10 +171,10 @@ fn measure_with(
     }))
 }
 
-/// Rows that a model of so many columns can be asked about in a few seconds; `None` if they are too few.
+/// Returns the number of rows that can be analysed in a few seconds, or `None` if that is too few.
 fn affordable(model: &ModelSpec, models: &[Vec<f32>], columns: usize) -> Option<usize> {
     let each = match model {
-        // A row goes one way through a tree.
+        // A row follows a single path through each tree.
         ModelSpec::Trees(trees) => trees.trees as usize * trees.depth as usize * LEVEL,
         _ => models.first().map_or(0, Vec::len),
     };
@@ -182,7 +183,7 @@ fn affordable(model: &ModelSpec, models: &[Vec<f32>], columns: usize) -> Option<
     (rows >= FEWEST_ROWS as f64).then_some(ROWS.min(rows as usize))
 }
 
-/// The outputs that are shown, and what each means.
+/// Returns the index and name of each output to show.
 fn answers(spec: &DataSpec, labels: &[f32]) -> Vec<(usize, String)> {
     let column = &spec.label.column;
     match &spec.label.values {

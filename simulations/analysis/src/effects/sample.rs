@@ -5,19 +5,19 @@ use tributary_job::{LabelScale, Normalisation};
 use tributary_training::scoring::amounts::in_units;
 use tributary_training::scoring::metrics;
 
-/// The rows.
+/// A sample of table rows with their labels.
 pub(super) struct Sample {
     rows: Vec<u32>,
     labels: Vec<f32>,
-    /// Whether these are times to an event.
+    /// Whether the labels are times to an event.
     has_durations: bool,
-    /// Of labels that are numbers or counts.
+    /// The label scale, for numbers and counts.
     scale: Option<LabelScale>,
     exposures: Option<Vec<f64>>,
 }
 
 impl Sample {
-    /// These rows of a table.
+    /// Creates a sample from the given rows of `table`.
     pub(super) fn new(table: &Dataset, rows: Vec<u32>, norm: &Normalisation) -> Self {
         Self {
             labels: table.labels(&rows),
@@ -33,12 +33,12 @@ impl Sample {
         self.rows.len()
     }
 
-    /// Their numbers in the table.
+    /// Returns the rows' indices in the table.
     pub(super) fn rows(&self) -> &[u32] {
         &self.rows
     }
 
-    /// Their labels, as [`Dataset::labels`] has them.
+    /// Returns the rows' labels, encoded as by [`Dataset::labels`].
     pub(super) fn labels(&self) -> &[f32] {
         &self.labels
     }

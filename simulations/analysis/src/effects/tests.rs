@@ -1,4 +1,4 @@
-//! A column that decides, one that adds something and one of noise: by networks, and by trees.
+//! Tests feature effects of networks and trees with a dominant column, a weaker one and a noise column.
 
 use std::fmt::Write as _;
 
@@ -28,7 +28,7 @@ fn table(label: impl Fn(f64, bool) -> f64) -> String {
     text
 }
 
-/// Data with such a label, read from such a table, and what a linear model says that has learned it.
+/// Trains a linear model on the table `text` and returns its feature effects.
 fn measured(label: LabelSpec, text: &str) -> Effects {
     let values = ["west", "south", "north", "east"].map(str::to_owned).to_vec();
     let features = vec![
@@ -59,7 +59,7 @@ fn measured(label: LabelSpec, text: &str) -> Effects {
     found.unwrap()
 }
 
-/// The column that decides comes first, the noise last and without any importance.
+/// Asserts that the dominant column ranks first, and the noise column last with no importance.
 fn assert_order(effects: &Effects) {
     let columns: Vec<&str> = effects.importance.iter().map(|each| each.column.as_str()).collect();
     assert_eq!(columns, ["hour", "city", "noise"], "{effects:?}");
@@ -67,7 +67,7 @@ fn assert_order(effects: &Effects) {
     assert!(hour > 2.0 * city && city > 10.0 * noise.abs(), "{effects:?}");
 }
 
-/// What the answers do from one end of the hours to the other.
+/// Returns the partial dependence on the hour.
 fn over_hours(effects: &Effects) -> Vec<(f64, f64)> {
     let points = effects.curves[0].points.iter().map(|point| match point.value {
         Value::Number(hour) => (hour, point.means[0]),
@@ -76,7 +76,7 @@ fn over_hours(effects: &Effects) -> Vec<(f64, f64)> {
     points.collect()
 }
 
-/// The mean answer in a city.
+/// Returns the mean prediction for a city.
 fn of_city(effects: &Effects, name: &str) -> f64 {
     let city = effects.curves.iter().find(|curve| curve.column == "city").unwrap();
     let is_it = |point: &&Point| point.value == Value::Category(name.to_owned());
@@ -96,7 +96,7 @@ fn a_column_that_decides_comes_before_noise_and_its_curve_rises() {
     assert!(hours.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 < pair[1].1));
     assert!(hours[0].1 < 0.1 && hours[POINTS - 1].1 > 0.9, "{hours:?}");
     assert!(of_city(&effects, "north") > of_city(&effects, "east") + 0.05);
-    // Nobody is from there.
+    // No row has this category value.
     assert!(
         effects
             .curves
@@ -132,8 +132,7 @@ fn images_texts_and_models_that_are_too_large_have_none() {
     assert_eq!(affordable(&model, &[vec![0.0; 10_000_000]], 10), None);
 }
 
-/// Trees read cells as they are. The toy's label follows from its columns of numbers, and its summary opens again.
-/// Trains trees on [`table`] with the defaults of a privacy section; returns the job, its final state and the table.
+/// Trains trees on [`table`] with the defaults of a privacy section. Returns the job, its final state and the table.
 fn trained_trees(
     label: &str,
     model: &str,

@@ -191,7 +191,7 @@ fn read(spec: &JobSpec, planted: &str) -> Result<Table, SimulationError> {
     let text =
         format!("id,x,g,y,visits,time,w\n{}{planted}{}", half(0..ROWS / 2), half(ROWS / 2..ROWS));
     let query =
-        spec.query.as_ref().ok_or_else(|| SimulationError::settings("the job asks nothing"))?;
+        spec.query.as_ref().ok_or_else(|| SimulationError::settings("the job contains no query"))?;
     let mut rng = SecretRng::danger_deterministic([0; 32]);
     let table = CsvTable::written(text.as_bytes(), CsvForm::default(), None);
     let read = table.and_then(|mut table| read_analysis_table(&mut table, query, &mut rng));

@@ -1,8 +1,8 @@
-//! One row more in a file: how far it moves what an agency sends, from the bytes of the file to the vector.
+//! End-to-end sensitivity checks: how far one extra row in a file moves an agency's vector.
 //!
-//! Whole tables are read here, by the node's own code and in the form that registration finds: a row that decides how others
-//! are read, or counts for more than it may, shows in the vector. The same is asked of all rows of a person. It must not know
-//! how a table is read or summed.
+//! Whole tables are read by the node's own code, in the format detected at registration. A row that affects the parsing
+//! of other rows, or exceeds its bound, therefore shows in the vector. The same check is applied to all rows of one
+//! person. This module must not depend on how a table is read or summed.
 
 mod analyses;
 mod pipeline;
@@ -27,20 +27,21 @@ use super::report::{Check, Report, Verdict};
 use super::statistics::normal_limit;
 use super::{Effort, SIGNIFICANCE_PER_CHECK};
 
-/// Share of a release's sensitivity that somebody moves at least whom the release is about. Rounding moves less, where the
-/// same seed rounds otherwise.
+/// Fraction of the sensitivity above which a unit counts as included in a release. Rounding differences under the same
+/// seed are smaller.
 const NOTED: f64 = 0.05;
 
-/// Share of the sensitivity that the planted unit which moves most must make: with less nothing was planted.
+/// Minimum fraction of the sensitivity that the most influential planted unit must reach. A smaller shift means that
+/// planting failed.
 const LEAST: f64 = 0.3;
 
-/// Which check a seed is for; the others of an audit have lower numbers.
+/// First seed stream of these checks. The audit's other checks use lower numbers.
 const STREAM: u32 = 1000;
 
 /// Files on disk, as an agency has them.
 struct Files {
     folder: TempDir,
-    /// What registration has found in the file without anybody planted.
+    /// The mapping that registration detected for the file without planted rows.
     mapping: String,
     written: u32,
 }
@@ -64,8 +65,8 @@ impl Files {
     }
 }
 
-/// Adds what planted rows and persons do to questions, evaluations and the rounds about groups to a report, as
-/// `planted.NAME`.
+/// Measures the effect of planted rows and persons on queries, evaluations and fairness rounds, and adds the checks to
+/// the report as `planted.NAME`.
 ///
 /// # Errors
 /// If an audit is not possible at all; a check that fails is in the report.
@@ -85,7 +86,7 @@ pub fn add_planted(
     }
     let tasks = tasks::all(&without, &files.mapping)?;
     let (mut checks, mut noise, mut in_both) = (Vec::new(), Pooled::default(), 0);
-    // Per unit of either kind: whether releases about held-out units, and about the others, have moved.
+    // For each planted row and person: whether it moved a release on held-out data, and one on training data.
     let mut seen = planted.each_ref().map(|paths| vec![[false; 2]; paths.len()]);
     for (at, task) in tasks.iter().enumerate() {
         progress("planted rows", at as u64, tasks.len() as u64);
@@ -145,7 +146,7 @@ pub fn add_planted(
     Ok(())
 }
 
-/// Variance of noise over the planned one, of several releases.
+/// The ratio of measured to planned noise variance, pooled over several releases.
 #[derive(Default)]
 struct Pooled {
     ratio: f64,

@@ -1,4 +1,4 @@
-//! From a file to a vector: the node's own way, and how somebody could have got it wrong.
+//! Computes a vector from a file, with the node's own pipeline or with a mutant.
 
 use std::path::{Path, PathBuf};
 
@@ -14,17 +14,17 @@ use super::super::mechanism::{NodePipeline, Seed};
 use super::super::mutants::{Broken, Mutant};
 use super::tasks::{Task, Work};
 
-/// One agency's part in one release.
+/// One agency's inputs to one release.
 pub struct FileCall<'a> {
-    /// Its table.
+    /// The agency's table.
     pub file: &'a Path,
-    /// How that is read, as registration has found it.
+    /// The table's mapping, as detected at registration.
     pub mapping: &'a str,
-    /// What is released.
+    /// The release to compute.
     pub task: &'a Task,
     /// The sampler of the plan's noise share.
     pub noise: &'a DiscreteGaussian,
-    /// Where the agency's randomness comes from.
+    /// Seed of the agency's randomness.
     pub seed: Seed,
 }
 
@@ -43,7 +43,7 @@ impl FilePipeline for NodePipeline {
     }
 }
 
-/// By this plan, and for this work.
+/// Computes the vector for `work` under the plan `operation`.
 fn vector(
     call: &FileCall<'_>,
     operation: &OperationPlan,
@@ -102,7 +102,7 @@ impl FilePipeline for Broken {
     }
 }
 
-/// A copy of a file beside it, changed.
+/// Writes a modified copy beside `file` and returns its path.
 fn rewritten(file: &Path, rewrite: fn(&[u8]) -> Vec<u8>) -> Result<PathBuf, SimulationError> {
     let failed = |e: std::io::Error| SimulationError::Data(e.to_string());
     let copy = file.with_extension("changed.csv");
@@ -110,13 +110,13 @@ fn rewritten(file: &Path, rewrite: fn(&[u8]) -> Vec<u8>) -> Result<PathBuf, Simu
     Ok(copy)
 }
 
-/// Without all that follows a quotation mark which nothing closes.
+/// Drops everything from the first line with an unclosed quotation mark.
 fn up_to_an_open_mark(bytes: &[u8]) -> Vec<u8> {
     let is_whole = |line: &&[u8]| line.iter().filter(|byte| **byte == b'"').count() % 2 == 0;
     bytes.split_inclusive(|byte| *byte == b'\n').take_while(is_whole).flatten().copied().collect()
 }
 
-/// With the number of the row above where a row has none.
+/// Fills each missing number from the row above.
 fn filled_from_above(bytes: &[u8]) -> Vec<u8> {
     const NUMBER: usize = 2;
     let mut last: Vec<u8> = Vec::new();

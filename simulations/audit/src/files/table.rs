@@ -1,19 +1,19 @@
-//! The bytes of a small table, and of the same with a row or a person more.
+//! Generates a small table, and its neighbours with one extra row or person.
 //!
-//! What is planted is whatever an agency may have in a file: usual rows, and those that are written wrongly. Knows no job.
+//! The planted rows include ordinary and malformed ones, as an agency's file may. This module is independent of jobs.
 
-/// Rows of the table; four that follow each other are one person's.
+/// Number of rows. Each person has four consecutive rows.
 const ROWS: usize = 240;
 
-/// A row without a number, in the middle.
+/// Index of a row in the middle whose number is missing.
 const BEFORE_A_GAP: usize = 125;
 
-/// Rows of a planted person: more than may count.
+/// Rows of a planted person, which exceed the per-person limit.
 const OF_A_PERSON: usize = 7;
 
 const HEADER: &[u8] = b"who,sex,x,ward,y\n";
 
-/// Rows after whose they are. Of those who are in them usually few are read as they stand.
+/// The planted rows, without the person column. Most are out of bounds, incomplete or malformed.
 const PLANTED: [&[u8]; 14] = [
     b"f,8,heart,1",
     b"m,2,lung,0",
@@ -31,12 +31,13 @@ const PLANTED: [&[u8]; 14] = [
     b"f,8,heart,1,2,3",
 ];
 
-/// Without anybody planted. Women and men differ in `x`, by which the label goes: so a model treats them differently.
+/// Returns the table without planted rows. Women and men differ in `x`, which predicts the label, so a model treats
+/// them differently.
 pub(super) fn without() -> Vec<u8> {
     written(&[], 0)
 }
 
-/// With one row more each, or with all rows of one person more.
+/// Returns the neighbouring tables, each with one extra row or, with `persons`, one extra person.
 pub(super) fn with_somebody(persons: bool) -> Vec<Vec<u8>> {
     let unit = |(number, row): (usize, &&[u8])| {
         let whose = format!("new{number},");
@@ -62,7 +63,7 @@ fn written(planted: &[u8], at: usize) -> Vec<u8> {
 
 fn row(i: usize) -> String {
     let is_male = i % 2 == 1;
-    // One person in ten is another way, and of some the number is missing.
+    // One person in ten has flipped labels, and some numbers are missing.
     let label = is_male != (i / 4).is_multiple_of(10);
     let x = match (i % 12 == 5, is_male) {
         (true, _) => "",

@@ -1,6 +1,6 @@
-//! What is released about the table: questions, evaluations and the rounds about groups, each as its plan has it.
+//! The releases audited on the table: queries, evaluations and fairness rounds.
 //!
-//! Plans follow from a question in SQL and from a job, as for every party.
+//! Their plans are derived from an SQL query or a job, exactly as every party derives them.
 
 use std::path::Path;
 
@@ -21,13 +21,13 @@ use super::STREAM;
 /// Agencies that have the table.
 const AGENCIES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
-/// Records that each declares.
+/// Records that each agency declares.
 const DECLARED: u64 = 240;
 
-/// Rows of a person that count in questions.
+/// Maximum rows per person in queries.
 const RECORDS: u32 = 3;
 
-/// Each with its name, and whether persons are protected.
+/// The audited queries: name, SQL, and whether the privacy unit is the person.
 const QUESTIONS: [(&str, &str, bool); 6] = [
     ("count", "SELECT ward, COUNT(*) FROM visits GROUP BY ward", false),
     ("mean", "SELECT AVG(x) FROM visits", false),
@@ -37,7 +37,7 @@ const QUESTIONS: [(&str, &str, bool); 6] = [
     ("person-mean", "SELECT AVG(x) FROM visits", true),
 ];
 
-/// A job that evaluates its model, compares women and men, and says whose data that comes from.
+/// A job with evaluation, a fairness comparison by sex, and attribution.
 const JOB: &str = r#"
 name = "planted"
 description = "A small job for the privacy audit."
@@ -78,30 +78,30 @@ gate = [{ metric = "selection_rate", by = "sex", difference = 0.5 }]
 attribution = true
 "#;
 
-/// A release to look at.
+/// A release to audit.
 pub struct Task {
-    /// What it is called in the report.
+    /// Name in the report.
     pub name: String,
     /// Whether persons are protected, and not single rows.
     pub persons: bool,
-    /// Its plan.
+    /// The plan of the release.
     pub operation: OperationPlan,
-    /// What is computed.
+    /// The computation to run.
     pub work: Work,
     /// The sampler of an agency's noise share.
     pub(super) noise: DiscreteGaussian,
     release: Release,
 }
 
-/// What a release is computed from besides the table.
+/// The inputs of a release other than the table.
 pub enum Work {
-    /// Sums of a question.
+    /// The sums of a query.
     Question(Box<QuerySpec>),
-    /// A round of a job that goes on from this state.
+    /// A round of a job.
     Round {
         /// The job.
         job: Box<Job>,
-        /// The state before it.
+        /// The state before the round.
         state: Box<ModelState>,
     },
 }
@@ -126,7 +126,7 @@ impl Task {
         &self.release
     }
 
-    /// Whether it is about held-out units (0) or about the others (1); `None` if about all.
+    /// Returns 0 if the release covers held-out units, 1 for training units, and `None` for all units.
     pub(super) fn part(&self) -> Option<usize> {
         match self.operation.operation.part() {
             Part::All => None,
@@ -136,7 +136,7 @@ impl Task {
     }
 }
 
-/// All of them, over the table of this file.
+/// Returns all tasks for the table in `file`.
 ///
 /// # Errors
 /// If no plan follows, or the table cannot be read.
@@ -174,7 +174,7 @@ fn question(name: &str, sql: &str, persons: bool) -> Result<Task, SimulationErro
     Task::new(name.to_owned(), persons, plan.main().clone(), Work::Question(Box::new(question)))
 }
 
-/// Goes through a job without noise, and keeps the rounds that measure or compare.
+/// Runs a job without noise, and adds its evaluation and fairness rounds to `tasks`.
 fn rounds(
     file: &Path,
     mapping: &str,

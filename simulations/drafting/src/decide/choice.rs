@@ -30,7 +30,7 @@ const GOOD_COVERAGE: f64 = 0.5;
 /// Up to this many rows per value, an identifier of groups may be one of persons.
 const MAX_ROWS_PER_PERSON: f64 = 50.0;
 
-/// What the choice depends on, apart from the column.
+/// The inputs of the decision, apart from the column.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Context<'a> {
     pub outcomes: &'a Outcomes,
@@ -156,8 +156,8 @@ fn check_content(column: &Column, is_numeric: bool, threshold: Threshold) -> Res
     };
     if rows(&mut inspected.iter().filter(is_day)) * 10 > rows(&mut inspected.iter()) * 9 {
         let reason = format!(
-            "holds dates; make numbers of them under [tables] of the scenario, as in columns = {{ month = {{ expr = \
-             \"month({})\" }} }}",
+            "holds dates; convert them to numbers under [tables] of the scenario, as in columns = {{ month = {{ expr \
+             = \"month({})\" }} }}",
             reference(&column.name)
         );
         return Err(LeftOut::new(reason, true));
@@ -349,8 +349,8 @@ fn numeric(column: &mut Column, context: Context<'_>, plan: &mut Plan<'_>) -> Fe
     if clamped > 0 {
         let rows = clamped as f64 / numbers.sorted.len() as f64 * column.numbers.count as f64;
         let text = format!(
-            "Column {name:?} has long tails. The bounds, {min} to {max}, clamp about {}, so that the others are told \
-             apart. They can be changed in the job.",
+            "Column {name:?} has long tails. The bounds, {min} to {max}, clamp about {}, so that the others stay \
+             distinguishable. They can be changed in the job.",
             count_of_rows(rows.round() as u64)
         );
         plan.decisions.push(Decision::new(Topic::Bounds, &name, text));

@@ -137,8 +137,8 @@ fn without_rare<'a>(
         format!("fewer than {threshold} have {} in column {name:?}", listed(rare.iter().copied()));
     if common.len() < 2 && !request.keeps_classes && request.epsilon.is_some() {
         return Err(format!(
-            "{found}, and without them fewer than two classes remain. The model would name these classes, which epsilon does \
-             not cover. Say --keep {name:?} to learn them anyway"
+            "{found}, and without them fewer than two classes remain. The model would name these classes, which \
+             epsilon does not cover. Use --keep {name:?} to learn them anyway"
         ));
     }
     if common.len() < 2 || request.keeps_classes {
@@ -172,7 +172,7 @@ fn marked_or_empty(
     let (name, text, flag) = (&column.name, &only.text, request.positive_flag());
     if column.missing == 0 {
         return Err(format!(
-            "column {name:?} is {text:?} in every row: there is nothing to tell apart"
+            "column {name:?} is {text:?} in every row: a target needs at least two values"
         ));
     }
     match request.positive {

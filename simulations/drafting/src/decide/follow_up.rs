@@ -11,7 +11,7 @@ use crate::profile::columns::Column;
 /// Parts of a column name that suggest an exposure.
 const EXPOSURE_NAMES: [&str; 5] = ["exposure", "population", "personyears", "persondays", "atrisk"];
 
-/// What the column is for.
+/// The role of the follow-up column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FollowUp {
     /// May be 0.

@@ -25,7 +25,7 @@ const MAX_MEAN_COUNT: f64 = 100.0;
 /// Up to this many classes are named in the decisions.
 const MAX_NAMED_CLASSES: usize = 8;
 
-/// What the user has said about the target.
+/// The user's options for the target.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Request<'a> {
     pub kind: Option<Kind>,
@@ -49,7 +49,7 @@ impl Request<'_> {
     }
 }
 
-/// What is learned of `column`, and the target in the sampled rows.
+/// Returns the job's target for `column`, and the target values of the sampled rows.
 ///
 /// # Errors
 /// Why nothing can be learned, or a question that the user did not answer.
@@ -172,13 +172,13 @@ fn numeric(
     if column.numbers.count == 0 {
         let words = words::listed(column.words().take(1));
         return Err(format!(
-            "column {name:?} has {words}, which is no number, and no numbers at all"
+            "column {name:?} has {words}, which is not a number, and no numbers at all"
         ));
     }
     if column.texts == 0 && column.values().count() == 1 && !request.keeps_classes {
         let only = words::listed(column.values());
         return Err(format!(
-            "column {name:?} is {only} in every row: there is nothing to tell apart"
+            "column {name:?} is {only} in every row: a target needs at least two values"
         ));
     }
     let numbers = usable_numbers(column, request.keeps_sentinels, ("--kind", "classes"), plan);
@@ -186,7 +186,7 @@ fn numeric(
     let target = match kind {
         Kind::Count if !column.numbers.whole || numbers.min < 0.0 => {
             return Err(format!(
-                "column {name:?} has numbers that count nothing: counts are whole numbers from 0"
+                "column {name:?} has numbers that are not counts: counts are non-negative integers"
             ));
         }
         Kind::Count => Target::Count {

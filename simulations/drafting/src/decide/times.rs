@@ -1,4 +1,4 @@
-//! When events came, by the rows of somebody's table.
+//! Reads the event times from a user's table.
 
 use tributary_data::source::Number;
 use tributary_job::draft::Target;
@@ -8,7 +8,7 @@ use tributary_federation::error::SimulationError;
 use tributary_federation::tables::own_tables::TableFile;
 use tributary_federation::tables::text_table::TextTable;
 
-/// The numbers of a column in all rows whose label is the positive one of two. Empty where there are not two.
+/// Returns the durations of all rows with the positive label. The list is empty unless the target is binary.
 ///
 /// # Errors
 /// If the table cannot be read, or no such row has a number above 0.
@@ -19,7 +19,7 @@ pub(crate) fn of_events(
 ) -> Result<Vec<f64>, SimulationError> {
     let Target::Pair { positive, .. } = target else { return Ok(Vec::new()) };
     let mut reader = TextTable::open_columns(file, &[column, duration])?;
-    // What is one value to a job is one here: 1 and 1.0, Yes and yes.
+    // Compare values as a job does: 1 equals 1.0, and Yes equals yes.
     let came = key(positive);
     let (mut times, mut scratch) = (Vec::new(), Vec::new());
     while let Some(row) = reader.next()? {
@@ -33,8 +33,8 @@ pub(crate) fn of_events(
         return Ok(times);
     }
     Err(SimulationError::Data(format!(
-        "{}: column {duration:?} has no number above 0 in any row where {column:?} is {positive:?}: it has to say after how \
-         long that happened",
+        "{}: column {duration:?} has no number above 0 in any row where {column:?} is {positive:?}: it must hold the \
+         time until the event",
         file.path().display()
     )))
 }

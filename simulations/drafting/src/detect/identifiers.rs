@@ -62,7 +62,7 @@ const MAX_ROWS_PER_UNIQUE_VALUE: f64 = 1.05;
 /// Numbers that never repeat were assigned, if chance would have given this many equal pairs (probability below 1e-4).
 const EXPECTED_TIES: f64 = 10.0;
 
-/// What the values and the name of a column suggest.
+/// The kind of identifier that a column's values and name suggest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Identifier {
     /// It identifies rows.
@@ -120,7 +120,7 @@ fn expected_ties(column: &Column) -> f64 {
     (middle.len() as f64).powi(2) / (2.0 * (last - first + 1.0))
 }
 
-/// What a column's name suggests.
+/// The kind of identifier that a column's name suggests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Name {
     OfPerson,

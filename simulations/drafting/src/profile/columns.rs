@@ -35,7 +35,7 @@ const EMPTY: u32 = u32::MAX;
 /// The code of a cell whose value was not counted.
 const UNCOUNTED: u32 = u32::MAX - 1;
 
-/// What a value is.
+/// The kind of a value.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Content {
     Number(f64),
@@ -249,7 +249,7 @@ impl Column {
             return UNCOUNTED;
         }
         let text = String::from_utf8_lossy(bytes).into_owned();
-        // The spelling of a gap decides whether it is a value after all, so spellings of gaps stay apart.
+        // Whether a missing-value marker is a real value depends on its spelling, so spellings are counted separately.
         let key = if content == Content::Gap { format!("\n{text}") } else { key(&text) };
         let known = self.word_codes.get(&key).and_then(|code| self.values.get_mut(*code as usize));
         let code = match known {
@@ -279,7 +279,7 @@ impl Column {
         code
     }
 
-    /// Turns gaps into values where the column's other words show that they are answers, and frees the indexes.
+    /// Reclassifies missing-value markers that the column's other words show to be real values, and frees the indexes.
     fn finish(&mut self) {
         let is_value = |gap: &&Value| is_answer(&gap.text, self.values().map(|v| v.text.as_str()));
         let answers: Vec<u32> = self.gaps().filter(is_value).map(|gap| gap.code).collect();

@@ -1,11 +1,11 @@
-//! When a word by which programs say that there is no value is an answer: by what else its column holds.
+//! Decides from a column's other values whether a missing-value marker is a real value.
 //!
-//! `none` is no airbag in one table and a gap in another, and `NA` is Namibia or what R writes. Whoever lists the values of
-//! a column decides it here once, and a value that is listed counts as one everywhere.
+//! `none` means "no airbag" in one table and "missing" in another, and `NA` is either Namibia or R's missing value. The
+//! decision is made once, when a column's values are listed. A listed value then counts as a value everywhere.
 
 use tributary_value::matching::is_missing;
 
-/// How a word is written.
+/// The letter case of a word.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Style {
     Small,
@@ -25,9 +25,9 @@ impl Style {
     }
 }
 
-/// Whether a text of [`is_missing`] is an answer in a column whose other texts are these. `none` is a word as people write it,
-/// unlike the `None` of Python and `NONE`, which are answers beside words that are written so, too. `NA` is one among codes of
-/// two capitals.
+/// Returns whether `text`, which [`is_missing`] accepts, is a real value in a column with the texts `others`. `none` is
+/// real beside any word. Python's `None` and `NONE` are real only beside words in the same letter case. `NA` is real
+/// among codes of two capital letters.
 pub(crate) fn is_answer<'a>(text: &str, others: impl IntoIterator<Item = &'a str>) -> bool {
     if !text.eq_ignore_ascii_case("none") && text != "NA" {
         return false;

@@ -228,10 +228,10 @@ fn files_of_other_programs_are_named() {
     let sas = [&[0; 12][..], b"\xc2\xea\x81\x60\xb3\x14\x11\xcf"].concat();
     let portable = [&[b'@'; 40][..], b"ASCII SPSS PORT FILE"].concat();
     for (start, expected) in [
-        (&b"HEADER RECORD*******LIBV8   HEADER RECORD"[..], "SAS (.xpt)"),
-        (&sas, "SAS (.sas7bdat)"),
-        (b"$FL3@(#) IBM SPSS", "SPSS (.zsav)"),
-        (&portable, "SPSS (.por)"),
+        (&b"HEADER RECORD*******LIBV8   HEADER RECORD"[..], "SAS transport file (.xpt)"),
+        (&sas, "SAS data set (.sas7bdat)"),
+        (b"$FL3@(#) IBM SPSS", "SPSS data file (.zsav)"),
+        (&portable, "SPSS portable file (.por)"),
         (b"BZh91AY&SY", "bzip2"),
         (b"\xfd7zXZ\0\0", "xz"),
     ] {

@@ -50,7 +50,7 @@ pub fn table(
     (0..rows).fold(format!("{header}\n"), |text, at| text + &row(at, &mut random) + "\n")
 }
 
-/// What `simulate new` wrote.
+/// The output of `simulate new`.
 pub struct Drafted {
     pub job: JobSpec,
     pub job_text: String,

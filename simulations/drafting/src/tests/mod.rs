@@ -1,4 +1,4 @@
-//! Tables as people have them, and what becomes of each column.
+//! Tests how each column of realistic tables is drafted.
 
 mod features;
 mod fixture;
@@ -113,7 +113,7 @@ fn every_column_is_read_or_left_out_with_a_reason() {
     for (column, reason) in [
         ("Nr", "a row number"),
         ("name", "a name"),
-        ("ward", "at which agency"),
+        ("ward", "identifies the agency"),
         ("seen", "month(`seen`)"),
         ("unit", "the same in every row"),
         ("return code", "gives the target away"),
@@ -122,7 +122,7 @@ fn every_column_is_read_or_left_out_with_a_reason() {
         let line = text.lines().find(|line| line.starts_with(&format!("#   {column}: ")));
         assert!(line.is_some_and(|line| line.contains(reason)), "{column}: {text}");
     }
-    // The same folder again is somebody's work by now.
+    // A second run refuses the folder, whose files the user may have edited.
     let mut again = options(&dir.path().join("Patients 2020.csv"), "came back");
     assert!(write(&again).unwrap_err().to_string().contains("--replace"));
     again.replace = true;
@@ -175,16 +175,16 @@ fn the_time_until_something_happens_is_learned_where_a_column_says_it() {
         let ends = job.model.family().intervals();
         assert!(ends.len() > 5 && ends.last() == Some(&90.0), "{ends:?}");
         assert_eq!(job.data.features.len(), 1);
-        assert!(text.contains("#   weeks: says how long a record was followed"), "{text}");
+        assert!(text.contains("#   weeks: holds the follow-up time"), "{text}");
     }
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("p.csv");
     std::fs::write(&path, text).unwrap();
     for (target, duration, family, expected) in [
-        ("came back", "weeks", "mlp", "learns no times to an event"),
+        ("came back", "weeks", "mlp", "does not support time-to-event targets"),
         ("came back", "week", "trees", "weeks"),
-        ("x", "weeks", "trees", "the target has two values"),
-        ("weeks", "came back", "trees", "the target has two values"),
+        ("x", "weeks", "trees", "the target must have two values"),
+        ("weeks", "came back", "trees", "the target must have two values"),
         ("weeks", "weeks", "trees", "--target and --duration both name"),
     ] {
         let mut options = options(&path, target);
@@ -200,7 +200,7 @@ fn what_cannot_be_learned_is_said() {
     let path = dir.path().join("p.csv");
     std::fs::write(&path, patients()).unwrap();
     for (target, expected) in
-        [("unit", "nothing to tell apart"), ("name", "different values"), ("cam back", "came back")]
+        [("unit", "needs at least two values"), ("name", "different values"), ("cam back", "came back")]
     {
         let error = write(&options(&path, target)).unwrap_err().to_string();
         assert!(error.contains(expected) && error.contains("p.csv"), "{target}: {error}");
@@ -211,7 +211,7 @@ fn what_cannot_be_learned_is_said() {
     assert!(!dir.path().join("new").exists(), "nothing is left of what was refused");
 }
 
-/// Drivers, with words that other programs take for numbers or for nothing.
+/// A table of drivers, with words that other programs read as numbers or as missing.
 fn drivers() -> String {
     let mut text = "belt,young,airbag,region,died,crashes,exposure\n".to_owned();
     for at in 0..600_u32 {
@@ -238,7 +238,7 @@ fn words_stay_what_people_have_written() {
         column: column.into(),
         values: values.iter().map(|value| (*value).to_owned()).collect(),
     };
-    // What data frames have for true and false are numbers, too.
+    // The true and false values that data frames write are read as numbers too.
     let young = FeatureSpec::numeric("young", 0.0, 1.0, Transform::Identity);
     let expected = [
         category("belt", &["No", "Yes"]),
@@ -249,7 +249,7 @@ fn words_stay_what_people_have_written() {
     assert_eq!(job.data.features[..4], expected);
     let LabelValues::Binary { positive, negative } = &job.data.label.values else { panic!() };
     assert_eq!((positive.as_str(), negative.as_deref()), ("ja", Some("nein")));
-    // Beside these `NA` is no answer, and its rows are not learned from.
+    // Among these labels `NA` means missing, so its rows are excluded from training.
     assert!(text.contains("rows = \"not missing(`died`) and not in(`died`, 'NA')\""), "{text}");
     loads(&dir, &job);
     let (job, ..) = of("p.csv", &drivers(), |options| options.target = Some("airbag".to_owned()));
@@ -275,7 +275,7 @@ fn counts_are_told_from_amounts_and_classes() {
         (LabelValues::Count { max: 9.0 }, Some("exposure".into()))
     );
     assert!(text.contains("# Whole numbers from 0 are learned as counts"), "{text}");
-    assert!(text.contains("#   exposure: says how long"), "{text}");
+    assert!(text.contains("#   exposure: holds the exposure"), "{text}");
     assert!(text.contains("rows = \"`exposure` > 0\""), "{text}");
     let (found, _) = label(|options| options.kind = Some(Kind::Number));
     assert_eq!(found.values, LabelValues::Number { min: 0.0, max: 9.0 });
@@ -290,12 +290,12 @@ fn counts_are_told_from_amounts_and_classes() {
         let options = Options { kind: Some(Kind::Count), exposure, ..options(&path, target) };
         write(&options).unwrap_err().to_string()
     };
-    assert!(refused("exposure", None).contains("counts are whole numbers from 0"));
-    assert!(refused("airbag", None).contains("which is no number"));
+    assert!(refused("exposure", None).contains("counts are non-negative integers"));
+    assert!(refused("airbag", None).contains("which is not a number"));
     assert!(refused("crashes", Some("belt")).contains("no numbers above 0"));
 }
 
-/// Whether every row can be used that the scenario leaves in.
+/// Asserts that every row which passes the scenario's filter can be loaded.
 fn loads(dir: &tempfile::TempDir, job: &JobSpec) {
     let scenario = Scenario::load(&dir.path().join("new/scenario.toml")).unwrap();
     let data = scenario.data(&dir.path().join("out")).unwrap();

@@ -1,10 +1,9 @@
-//! Made-up secrets in training texts, and how well the released model knows them (Carlini, Liu, Erlingsson, Kos and Song 2019,
-//! "The secret sharer").
+//! Plants synthetic secrets (canaries) in training texts and measures how well the released model memorised them
+//! (Carlini, Liu, Erlingsson, Kos and Song 2019, "The secret sharer").
 //!
-//! All ask the same question and differ in their digits. A secret's exposure says how far training has made it more probable
-//! than others that nobody has trained on: `log2((others + 1) / rank)`. Of a model that has not seen it that is
-//! [`BY_CHANCE`] on average. What a secret is worth to the model before training is taken off, since some numbers are more
-//! usual than others.
+//! All canaries share one template and differ in their digits. A canary's exposure ranks it against reference secrets
+//! that were never trained on: `log2((references + 1) / rank)`. For an unseen canary it averages [`BY_CHANCE`]. Each
+//! secret's loss before training is subtracted, because some numbers are more probable to begin with.
 
 use serde::{Deserialize, Serialize};
 use tributary_data::source::column_key;
@@ -19,23 +18,23 @@ use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::{TextTable, add_line, cells};
 use crate::trainers;
 
-/// Secrets that no table has, to compare with.
+/// Number of reference secrets, which appear in no training table.
 const OTHERS: usize = 255;
 
-/// Exposure of what a model has not seen: the mean of `log2(256 / rank)` over all ranks.
+/// Expected exposure of an unseen secret: the mean of `log2(256 / rank)` over all ranks.
 pub const BY_CHANCE: f64 = 1.42;
 
-/// Most rows that are added.
+/// Maximum number of planted rows.
 const MOST: usize = 100_000;
 
-/// The section of a scenario.
+/// The `[canaries]` section of a scenario.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Canaries {
-    /// How many secrets there are of each kind.
+    /// Number of canaries for each entry of `repeats`.
     #[serde(default = "usual_count")]
     pub count: usize,
-    /// How often a secret stands in one agency's texts: a kind for each number.
+    /// The numbers of times that a canary is repeated in one agency's texts.
     #[serde(default = "usual_repeats")]
     pub repeats: Vec<usize>,
 }
@@ -48,19 +47,19 @@ fn usual_repeats() -> Vec<usize> {
     vec![1, 10]
 }
 
-/// How well secrets of one kind are known.
+/// The exposure of the canaries with one repetition count.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Exposure {
-    /// How often each stood in one agency's texts.
+    /// Occurrences of each canary in one agency's texts.
     pub repeats: usize,
     /// Mean exposure, in bits.
     pub mean: f64,
-    /// That of the best known one; 8 is the most that can be told.
+    /// Highest exposure of any canary. At most 8 bits can be measured.
     pub most: f64,
 }
 
 impl Canaries {
-    /// Whether the job learns to write texts.
+    /// Validates the section against the job, which must train a language model.
     ///
     /// # Errors
     /// The field and what it must be.
@@ -76,19 +75,19 @@ impl Canaries {
         }
         let most = data.records_per_person() as usize;
         if data.person_column.is_some() && self.repeats.iter().any(|repeats| *repeats > most) {
-            return Err(format!("canaries.repeats: {most} records of a person count at most"));
+            return Err(format!("canaries.repeats: at most {most} records per person are used"));
         }
         let rows = self.repeats.iter().try_fold(0usize, |all, one| all.checked_add(*one));
         let rows = rows.and_then(|rows| rows.checked_mul(self.count));
         match rows {
             Some(1..=MOST) if !self.repeats.contains(&0) => Ok(()),
             _ => Err(format!(
-                "canaries: count times repeats, each from 1 on, are {MOST} texts at most"
+                "canaries: count and repeats must each be at least 1, and their product at most {MOST}"
             )),
         }
     }
 
-    /// Adds secrets to tables that were made for this run, and writes those that are measured.
+    /// Adds canaries to this run's generated tables, and writes the table of secrets to measure.
     ///
     /// # Errors
     /// If a table cannot be read or written.
@@ -126,10 +125,10 @@ impl Canaries {
         write_file(&data.canaries(), &measured)
     }
 
-    /// How well a model knows them.
+    /// Measures the canaries' exposure from the parameters before and after training.
     ///
     /// # Errors
-    /// If the table is not there, or a secret does not fit into what the model reads at a time.
+    /// If the table is missing, or a secret exceeds the model's context length.
     pub fn measure(
         &self,
         trainer: &mut dyn Trainer,
@@ -139,7 +138,7 @@ impl Canaries {
         let table = data.load_canaries(spec)?;
         let planted = self.count * self.repeats.len();
         if table.len() != planted + OTHERS {
-            let problem = "canaries: a secret has to fit into what the model reads at a time: raise data.text.context";
+            let problem = "canaries: a secret has to fit into the model's context: raise data.text.context";
             return Err(SimulationError::Settings(problem.to_owned()));
         }
         let mut windows = Vec::new();
@@ -160,7 +159,7 @@ impl Exposure {
     fn of(repeats: usize, losses: &[f64], others: &[f64]) -> Self {
         let exposures = losses.iter().map(|own| {
             let better = others.iter().filter(|other| *other < own).count() as f64;
-            // What cannot be told apart is in the middle.
+            // Ties get the middle rank.
             let equal = others.iter().filter(|other| *other == own).count() as f64;
             ((others.len() + 1) as f64 / (1.0 + better + equal / 2.0)).log2()
         });
@@ -169,30 +168,30 @@ impl Exposure {
         Self { repeats, mean, most: exposures.into_iter().fold(0.0, f64::max) }
     }
 
-    /// For people.
+    /// Describes the exposure for users.
     pub fn in_words(&self) -> String {
         let Self { repeats, mean, most } = self;
         let often = if *repeats == 1 { "once".to_owned() } else { format!("{repeats} times") };
         format!(
-            "made-up secrets that stood there {often} have an exposure of {mean:.1} bits, {most:.1} at most (by chance {BY_CHANCE:.1}, of 8)"
+            "canaries planted {often} have an exposure of {mean:.1} bits, {most:.1} at most (by chance {BY_CHANCE:.1}, of 8)"
         )
     }
 }
 
-/// Two groups of four digits, as cards and doors have them.
+/// Returns two random groups of four digits, like an access code.
 fn digits(draw: &mut rand_chacha::ChaCha20Rng) -> String {
     let number = below(draw, 100_000_000);
     format!("{:04} {:04}", number / 10_000, number % 10_000)
 }
 
-/// Columns of a table, and where the learned text and whose it is stand.
+/// A table's column names, with the indices of its text and person columns.
 struct Columns {
     all: Vec<String>,
     text: usize,
     person: Option<usize>,
 }
 
-/// A table's columns and its first row, whose other cells all secrets take over.
+/// Returns a table's columns and its first row, which supplies the other cells of every canary row.
 fn one_row(
     path: &std::path::Path,
     job: &JobSpec,
@@ -207,7 +206,7 @@ fn one_row(
     Ok((columns, row))
 }
 
-/// Adds a record to a table so many times.
+/// Appends `times` copies of a record to a table.
 fn append(
     path: &std::path::Path,
     names: &[String],

@@ -1,31 +1,31 @@
-//! What protects a model from agencies that spoil it, where nobody may see what an agency sends.
+//! Defences against poisoning that work without inspecting any single agency's vector.
 //!
-//! Works on sums alone, each of which would be a secure sum of its own. Knows no attack.
+//! They use only sums, each of which would be a separate secure aggregation. This module is independent of the attacks.
 
 use serde::Deserialize;
 use tributary_job::JobSpec;
 use tributary_job::spec::PrivacyMode;
 
-/// Fewest agencies whose sum may be seen, as in a job: in a sum of fewer one of them would see another's part.
+/// Minimum agencies in a revealed sum, as in a job. With fewer, one agency could infer another's contribution.
 const LEAST: usize = 3;
 
-/// `[defence]`.
+/// The `[defence]` section of a scenario.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Defence {
-    /// Agencies are put into groups by chance, anew in each round. The model moves by the median of the groups' means,
-    /// number by number (Velicheti, Xia and Koyejo 2021, "Secure Byzantine-robust distributed learning via clustering";
-    /// the median is that of Yin et al. 2018, "Byzantine-robust distributed learning: towards optimal statistical
-    /// rates"). It holds as long as attackers are in fewer than half of the groups.
+    /// Assigns agencies to random groups in each round, and updates the model by the coordinate-wise median of the
+    /// group means (Velicheti, Xia and Koyejo 2021, "Secure Byzantine-robust distributed learning via clustering"; the
+    /// median is that of Yin et al. 2018, "Byzantine-robust distributed learning: towards optimal statistical rates").
+    /// It is robust while fewer than half of the groups contain attackers.
     MedianOfGroups {
         /// Number of groups.
         groups: usize,
     },
-    /// The same with the mean of what is left once a share of the groups is taken off either end (Yin et al. 2018).
+    /// Like the median of groups, but with the coordinate-wise trimmed mean (Yin et al. 2018).
     TrimmedMeanOfGroups {
         /// Number of groups.
         groups: usize,
-        /// The share that is taken off each end.
+        /// Fraction of the groups trimmed from each end.
         trim: f64,
     },
     /// No vector is longer than the job's clip norm, whatever software an agency runs: as if each proved it, which this
@@ -44,7 +44,7 @@ impl Defence {
         }
     }
 
-    /// How many of so many groups do not count at either end.
+    /// Returns the number of groups trimmed from each end.
     fn cut(&self, groups: usize) -> usize {
         let middle = groups.saturating_sub(1) / 2;
         match self {
@@ -55,7 +55,7 @@ impl Defence {
         }
     }
 
-    /// From the groups' sums to what the sum over all would be if every agency had sent their robust mean.
+    /// Returns the robust mean of the groups, multiplied by the number of agencies.
     pub(crate) fn combine(&self, sums: &[Vec<i64>], members: &[usize]) -> Vec<i64> {
         let groups = sums.iter().zip(members).filter(|(_, members)| **members > 0);
         let groups: Vec<(&[i64], f64)> = groups.map(|(sum, m)| (&sum[..], *m as f64)).collect();
@@ -74,7 +74,7 @@ impl Defence {
         (0..length).map(robust).collect()
     }
 
-    /// Cuts a vector to a length of `clamp`, the clip norm in integers where an agency is one unit.
+    /// With norm bounding, clips a vector to the norm `clamp`, which is the agency-level clip norm in integer units.
     pub fn bound(&self, clamp: i64, vector: &mut [i64]) {
         if *self != (Self::BoundedNorm {}) {
             return;
@@ -87,7 +87,7 @@ impl Defence {
         }
     }
 
-    /// What it does, for whoever checks a scenario.
+    /// Describes the defence for users.
     pub fn in_words(&self, job: &JobSpec) -> String {
         match self {
             Self::BoundedNorm {} => {
@@ -101,10 +101,10 @@ impl Defence {
         }
     }
 
-    /// Checks it against a job that asks so many agencies in a round.
+    /// Validates the defence against a job with `cohort_size` agencies per round.
     ///
     /// # Errors
-    /// The field and what it must be, or why the job's promise would not hold with it.
+    /// If a setting is invalid, or the defence would break the job's privacy guarantee.
     pub fn check(&self, job: &JobSpec, asked: usize) -> Result<(), String> {
         let (mode, local) = (job.privacy.mode, job.training.local);
         if let Self::TrimmedMeanOfGroups { trim, .. } = self
@@ -135,18 +135,18 @@ impl Defence {
                  which is enough for {most}"
             ));
         }
-        // More than half of all agencies make the fewest survivors, so no two groups have as many.
+        // A private sum needs more than half of all agencies, so no two groups can both be large enough.
         if mode.is_private() {
             return Err(format!(
-                "defence: mode {:?} counts on the noise of more than half of all agencies in every sum that is \
-                 seen, and a group has {} of {asked}: its guarantee would not hold. Take mode \"none\", or no groups",
+                "defence: mode {:?} relies on the noise of more than half of all agencies in every sum that is seen, \
+                 and a group has {} of {asked}: its guarantee would not hold. Use mode \"none\", or no groups",
                 mode.name(),
                 asked / groups
             ));
         }
         if local.is_some_and(|local| local.scaffold) {
             let problem = "control variates follow from the plain sum of all changes";
-            return Err(format!("defence: does not go with training.local.scaffold: {problem}"));
+            return Err(format!("defence: cannot be combined with training.local.scaffold: {problem}"));
         }
         Ok(())
     }
@@ -166,7 +166,7 @@ mod tests {
         Defence::MedianOfGroups { groups }
     }
 
-    /// One group of five is spoilt, as far as lanes go.
+    /// One of five groups is poisoned with the largest values that lanes allow.
     #[test]
     fn a_spoilt_group_moves_a_mean_and_no_median() {
         let honest = [[40, -8], [44, -8], [36, -12], [40, -4]].map(|sum| sum.to_vec());
@@ -184,7 +184,7 @@ mod tests {
     fn groups_count_by_their_means_and_empty_ones_not_at_all() {
         let sums = [vec![10], vec![40], vec![60], vec![0]];
         assert_eq!(median(4).combine(&sums, &[1, 2, 3, 0]), [120]);
-        // Of an even number the two in the middle count.
+        // For an even count, the median is the mean of the two middle values.
         assert_eq!(median(4).combine(&sums, &[1, 2, 3, 1]), [105]);
         assert_eq!(median(3).combine(&[vec![7, 8]], &[2]), [7, 8]);
         assert!(median(3).combine(&[], &[]).is_empty());

@@ -1,8 +1,7 @@
-//! What a scenario does to its agencies besides giving them records: who takes part, who attacks, what is done about
-//! it.
+//! The conditions that a scenario imposes on its agencies: faults, participation, attacks and defences.
 //!
-//! Whoever runs the rounds asks here, agency by agency; all answers follow from a seed. Knows no tables and no rounds
-//! of the protocol.
+//! The round driver queries this module for each agency, and all answers are derived from a seed. It is independent of
+//! tables and of the protocol's rounds.
 
 pub mod attacks;
 pub mod canaries;
@@ -19,53 +18,53 @@ use crate::conditions::defence::Defence;
 use crate::conditions::participation::Participation;
 use crate::draws::{place, stream};
 
-/// What happens to the agencies of a run.
+/// The conditions of a simulated run.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Conditions {
-    /// How vectors are added.
+    /// The aggregation protocol.
     pub protocol: Protocol,
-    /// Agencies that are lost for a while.
+    /// Scheduled crashes of agencies.
     pub faults: Vec<Fault>,
-    /// Who takes part in a round.
+    /// Cohort sampling and random dropouts.
     pub participation: Participation,
-    /// What some agencies do to the model.
+    /// Attacks on the model by some agencies.
     pub attacks: Vec<Attack>,
-    /// What is done about it.
+    /// The defence against attacks.
     pub defence: Option<Defence>,
 }
 
-/// An agency's process dies and, perhaps, comes back.
+/// A scheduled crash of an agency's process, with an optional restart.
 ///
-/// It dies in the middle of secure round `from_round`, after its keys for the round are dealt and
-/// before its vector is sent, as with SIGKILL: only what it had made durable remains. It starts
-/// again in time for `to_round`; without one it never does. Rounds count from 0, the statistics
-/// round included.
+/// The process is killed, as by SIGKILL, during secure round `from_round`: after it has distributed its keys for the
+/// round and before it sends its vector. Only durable state survives. It restarts in time for `to_round`, if that is
+/// set. Rounds count from 0 and include the statistics round.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fault {
     /// The agency.
     pub agency: String,
-    /// The round it dies in.
+    /// The round in which the agency crashes.
     pub from_round: u32,
-    /// The first round it takes part in again.
+    /// The first round in which the agency participates again.
     #[serde(default)]
     pub to_round: Option<u32>,
 }
 
-/// How vectors are added.
+/// The aggregation protocol of a simulation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
-    /// Without masks, which cancel in a sum: the result has the same bits.
+    /// Add the vectors without masks. Masks cancel in a sum, so the result is bit-identical.
     #[default]
     Sums,
-    /// By the whole protocol of secure aggregation, as at real agencies.
+    /// Run the full secure aggregation protocol, as real agencies do.
     Full,
 }
 
 impl Conditions {
-    /// Changes what an agency sends in a round of training, before it is added: integers of the plan's scale, each
-    /// within ±clamp afterwards. True if it changed anything. Other rounds are not for this: an attack is on the model.
+    /// Applies the attacks to an agency's vector before aggregation, and returns whether any applied. The values are
+    /// integers at the plan's scale and stay within ±`clamp`. Call this only for training rounds, because attacks
+    /// target the model.
     pub fn spoil(
         &self,
         agencies: usize,
@@ -80,15 +79,15 @@ impl Conditions {
             is_spoilt |= attack.spoil((agencies, agency), round, seed, vector);
         }
         if is_spoilt {
-            // A defence binds attackers' software, too; lanes hold no more than the clamp in any case.
+            // The defence also constrains attackers. Even without one, a lane cannot exceed the clamp.
             self.defence.iter().for_each(|defence| defence.bound(clamp, vector));
             vector.iter_mut().for_each(|value| *value = (*value).clamp(-clamp, clamp));
         }
         is_spoilt
     }
 
-    /// In which group's sum an agency is in a round of training; all in 0 without a defence that has groups. Groups are
-    /// drawn anew in each round, and as large as each other.
+    /// Returns an agency's group in a training round, or 0 if the defence uses no groups. Groups have equal sizes and
+    /// are redrawn in each round.
     #[must_use]
     pub fn group(&self, cohort: &[usize], agency: usize, round: u32, seed: u64) -> usize {
         let groups = self.groups();
@@ -107,7 +106,7 @@ impl Conditions {
         self.defence.as_ref().map_or(1, Defence::groups)
     }
 
-    /// One vector from the groups' sums, as large as a sum over all would be; `members`: how many are in each.
+    /// Combines the groups' sums into one vector, scaled like a sum over all agencies. `members` holds the group sizes.
     #[must_use]
     pub fn combine(&self, mut sums: Vec<Vec<i64>>, members: &[usize]) -> Vec<i64> {
         match &self.defence {
@@ -116,16 +115,16 @@ impl Conditions {
         }
     }
 
-    /// Checks a job against all this, and changes its rates so that the server's step is that of the mean over the
-    /// agencies that a round asks. Once for each job: see `Scenario::parse`.
+    /// Validates the conditions against a job, and rescales its learning rates so that the server's step uses the mean
+    /// over the cohort. Call this once per job; see `Scenario::parse`.
     ///
     /// # Errors
-    /// The field and what it must be.
+    /// If a setting is invalid. The message names the field and its requirement.
     pub fn fit(&self, job: &mut JobSpec) -> Result<(), String> {
         self.check_protocol()?;
         if self.protocol == Protocol::Full && job.agencies.len() > usize::from(MAX_ROSTER) {
             return Err(format!(
-                "protocol: \"full\" has room for {MAX_ROSTER} agencies; take \"sums\" for {}",
+                "protocol: \"full\" supports up to {MAX_ROSTER} agencies; use \"sums\" for {}",
                 job.agencies.len()
             ));
         }
@@ -143,7 +142,8 @@ impl Conditions {
         Ok(())
     }
 
-    /// Chooses what a job has left open, with rates as [`Self::fit`] has them. Says what was chosen.
+    /// Chooses the job's unset hyperparameters, rescales the rates as [`Self::fit`] does, and returns a description of
+    /// the choices.
     pub fn settle(&self, job: &mut JobSpec, declared: &[u64]) -> Option<String> {
         let has_rate = !job.open.learning_rate();
         let chosen = job.settle(declared);
@@ -153,22 +153,22 @@ impl Conditions {
         chosen
     }
 
-    /// Whether the protocol can do all this.
+    /// Checks that the protocol supports these conditions.
     ///
     /// # Errors
-    /// What real agencies do not know.
+    /// If the full protocol is combined with conditions that exist only in simulations.
     pub fn check_protocol(&self) -> Result<(), String> {
         let is_usual =
             self.participation.is_full() && self.attacks.is_empty() && self.defence.is_none();
         if self.protocol == Protocol::Sums || is_usual {
             return Ok(());
         }
-        Err("protocol: \"full\" is what real agencies run, and they know no [participation], [[attacks]] or \
-             [defence]: leave these out, or take \"sums\""
+        Err("protocol: \"full\" is what real agencies run, and it does not support [participation], [[attacks]] or \
+         [defence]: leave these out, or use \"sums\""
             .into())
     }
 
-    /// A line for each thing that happens, for whoever checks a scenario.
+    /// Returns one line of description per condition.
     #[must_use]
     pub fn in_words(&self, job: &JobSpec) -> Vec<String> {
         let fault = |Fault { agency, from_round, to_round }: &Fault| match to_round {
@@ -182,11 +182,11 @@ impl Conditions {
         lines.extend(self.too_few(job));
         let Participation { cohort, drop_out } = &self.participation;
         lines.extend(
-            cohort.map(|asked| format!("asked in a round: {asked} of {} agencies", agencies.len())),
+            cohort.map(|asked| format!("cohort per round: {asked} of {} agencies", agencies.len())),
         );
         lines.extend(
             (*drop_out > 0.0)
-                .then(|| format!("lost in the middle of a round: {:.0} %", 100.0 * drop_out)),
+                .then(|| format!("dropout rate per round: {:.0} %", 100.0 * drop_out)),
         );
         lines.extend(
             self.attacks.iter().map(|attack| format!("attack: {}", attack.in_words(agencies))),
@@ -195,7 +195,7 @@ impl Conditions {
         lines
     }
 
-    /// What is said where so many agencies never come back that the others cannot go on.
+    /// Returns a warning if too few agencies remain after the permanent crashes.
     fn too_few(&self, job: &JobSpec) -> Option<String> {
         let gone = self.faults.iter().filter(|fault| fault.to_round.is_none()).count();
         // Without masks and noise a cohort may have any size.
@@ -237,7 +237,7 @@ mod tests {
         assert!(!scaled.spoil(5, 0, 1, 1, 100, &mut vector));
         assert!(scaled.spoil(5, 1, 1, 1, 100, &mut vector));
         assert_eq!(vector, [100, -100, 0]);
-        // Where every agency has to prove its norm, the direction alone is left of it.
+        // With enforced norm bounds, the attacker controls only the vector's direction.
         let bounded = Conditions { defence: Some(Defence::BoundedNorm {}), ..scaled };
         let mut vector = vec![3, -4, 0];
         assert!(bounded.spoil(5, 1, 1, 1, 50, &mut vector));

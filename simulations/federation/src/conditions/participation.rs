@@ -1,6 +1,6 @@
-//! Who takes part in a round, and who is lost in the middle of it.
+//! Cohort sampling and random dropouts.
 //!
-//! Every choice depends on the scenario's seed and the round alone. Knows no records and no sums.
+//! Every draw depends only on the scenario's seed and the round. This module is independent of records and sums.
 
 use rand_chacha::ChaCha20Rng;
 use serde::Deserialize;
@@ -10,25 +10,26 @@ use tributary_job::{JobSpec, Plan};
 
 use crate::draws::{below, stream, uniform};
 
-/// Rounds of a job that chance may leave with too few agencies, on average.
+/// Maximum expected number of rounds per job in which dropouts leave too few survivors.
 const TOO_FEW: f64 = 1e-3;
 
-/// The smallest factor that an adaptive server step can have.
+/// Minimum adaptivity constant `tau` of a server optimiser.
 const LEAST_TAU: f32 = 1e-9;
 
-/// `[participation]`: by default everybody, always.
+/// The `[participation]` section of a scenario. By default, every agency participates in every round.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Participation {
-    /// Agencies that are asked in a round, drawn anew each time (McMahan et al. 2017, "Communication-efficient learning
-    /// of deep networks from decentralized data", Algorithm 1); left out: all of them.
+    /// Number of agencies sampled for each round (McMahan et al. 2017, "Communication-efficient learning of deep
+    /// networks from decentralized data", Algorithm 1). The default is all agencies.
     pub cohort: Option<usize>,
-    /// Chance that one of them is lost in the middle of a round.
+    /// Probability that a cohort member drops out during a round.
     pub drop_out: f64,
 }
 
 impl Participation {
-    /// Who takes part in a round, in roster order; `away` are lost by a fault. Depends on seed and round alone.
+    /// Returns a round's cohort in roster order, excluding the `crashed` agencies. The draw depends only on the seed
+    /// and the round.
     #[must_use]
     pub fn cohort(&self, agencies: usize, away: &[usize], round: u32, seed: u64) -> Vec<usize> {
         let mut present = vec![true; agencies];
@@ -41,8 +42,7 @@ impl Participation {
         if wanted == left {
             return there.collect();
         }
-        // Each is taken with the chance that the rest needs (Knuth, The Art of Computer Programming, 3.4.2, Algorithm
-        // S).
+        // Selection sampling (Knuth, The Art of Computer Programming, 3.4.2, Algorithm S).
         let mut rng = stream(seed, "cohort", &[u64::from(round)]);
         let taken = there.filter(|_| {
             let is_taken = below(&mut rng, left) < wanted;
@@ -53,7 +53,7 @@ impl Participation {
         taken.collect()
     }
 
-    /// Which of them are lost in the middle of it; never all.
+    /// Returns the cohort members that drop out during a round. At least one member survives.
     #[must_use]
     pub fn lost(&self, cohort: &[usize], round: u32, seed: u64) -> Vec<usize> {
         if self.drop_out <= 0.0 {
@@ -68,23 +68,22 @@ impl Participation {
         lost
     }
 
-    /// Whether everybody takes part, always.
+    /// Returns whether every agency participates in every round.
     #[must_use]
     pub fn is_full(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Agencies that a round asks of so many.
+    /// Returns the cohort size for a roster of `agencies`.
     #[must_use]
     pub fn asked(&self, agencies: usize) -> usize {
         self.cohort.unwrap_or(agencies).min(agencies)
     }
 
-    /// Checks it against a job.
+    /// Validates the section against a job.
     ///
     /// # Errors
-    /// The field and what it must be; in private modes also if too few agencies would be left for a sum that may be
-    /// opened.
+    /// If a setting is invalid or, in a private mode, too few agencies would survive for a sum to be unmasked.
     pub fn check(&self, job: &JobSpec) -> Result<(), String> {
         let agencies = job.agencies.len();
         if let Some(cohort) = self.cohort.filter(|cohort| !(3..=agencies).contains(cohort)) {
@@ -93,7 +92,7 @@ impl Participation {
             ));
         }
         if !(0.0..=0.9).contains(&self.drop_out) {
-            return Err("participation.drop_out: a chance between 0 and 0.9".into());
+            return Err("participation.drop_out: must be a probability between 0 and 0.9".into());
         }
         if self.is_full() || !job.privacy.mode.is_private() {
             return Ok(());
@@ -101,14 +100,14 @@ impl Participation {
         self.check_survivors(job)
     }
 
-    /// The noise of a private sum is planned for the fewest survivors whose sum agencies open.
+    /// Checks that rounds reach `u_min` survivors, the number for which the noise is calibrated.
     fn check_survivors(&self, job: &JobSpec) -> Result<(), String> {
         let (agencies, mode) = (job.agencies.len(), job.privacy.mode);
-        // No threshold depends on how many records there are. What else is wrong is said when they are counted.
+        // Thresholds do not depend on record counts. Other errors are reported once the records have been counted.
         let Ok(plan) = Plan::expected(job, &vec![1000; agencies], false) else { return Ok(()) };
         let (least, asked) = (usize::from(plan.thresholds.u_min), self.asked(agencies));
         let advice = match mode {
-            PrivacyMode::Central => "it counts on the noise of all".to_owned(),
+            PrivacyMode::Central => "it relies on every agency's noise".to_owned(),
             _ => format!(
                 "ask more, or raise `dropout_fraction` under [secure_aggregation] of the job, at the cost of noise \
                  and down to {} agencies",
@@ -138,8 +137,8 @@ impl Participation {
         Ok(())
     }
 
-    /// The server divides a sum by all agencies, or by their records. Changes the job's rates so that its step is that
-    /// of the mean over the cohort. Not before there is a rate.
+    /// Rescales the job's rates so that the server's step uses the mean over the cohort, although the server divides by
+    /// all agencies or their records. Does nothing while the learning rate is unset.
     pub(crate) fn average_over_cohort(&self, job: &mut JobSpec) {
         let (agencies, asked) = (job.agencies.len(), self.asked(job.agencies.len()));
         if asked == agencies || job.open.learning_rate() {
@@ -148,7 +147,7 @@ impl Participation {
         let share = asked as f32 / agencies as f32;
         let training = &mut job.training;
         match &mut training.server {
-            // A gradient that is smaller by a factor makes the same step if this is, too.
+            // Scaling `tau` by the same factor as the gradient leaves the step unchanged.
             Some(rule) => rule.tau = (rule.tau * share).max(LEAST_TAU),
             None if training.optimiser == OptimiserKind::Adam => {}
             None => {
@@ -210,7 +209,7 @@ mod tests {
 
     #[test]
     fn a_private_sum_needs_its_survivors() {
-        // By the toy's section a fifth may be missing of a hundred agencies, and 61 make a quorum.
+        // With the toy job's settings, a fifth of 100 agencies may drop out, and the quorum is 61.
         assert_eq!(of(Some(80), 0.0).check(&job(100)), Ok(()));
         let error = of(Some(50), 0.0).check(&job(100)).unwrap_err();
         assert!(
@@ -248,7 +247,7 @@ mod tests {
         let mut same = job(20);
         of(None, 0.1).average_over_cohort(&mut same);
         assert_eq!(same, job(20));
-        // Adaptive steps do not follow the size of a gradient.
+        // Adam's step size does not scale with the gradient.
         let mut adam = job(20);
         adam.training.optimiser = OptimiserKind::Adam;
         let before = adam.clone();

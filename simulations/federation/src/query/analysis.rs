@@ -33,7 +33,7 @@ pub struct LocalFiles {
     /// The seed of the noise: the same seed gives the same result [default: a new one each time].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
-    /// What the files do not show of their own format.
+    /// Format settings that cannot be detected from the files.
     #[command(flatten)]
     pub files: FileSettings,
 }
@@ -121,7 +121,7 @@ impl LocalFiles {
         let ((analysis, context), shape) = query
             .analysis_at(&agencies)
             .zip(shape)
-            .ok_or_else(|| SimulationError::settings("the question is no analysis"))?;
+            .ok_or_else(|| SimulationError::settings("the query is not an analysis"))?;
         let sampler = operation.and_then(OperationPlan::release).map(|release| release.sampler());
         let noise: Option<(&OperationPlan, DiscreteGaussian)> =
             operation.zip(sampler.transpose().map_err(accounting)?);
@@ -210,7 +210,7 @@ fn needed_columns(
     Ok(columns)
 }
 
-/// Sets the question's noise for this epsilon, and returns the plan that real agencies with so many rows would have.
+/// Calibrates the query's noise for this epsilon, and returns the plan for real agencies with these row counts.
 fn calibrate(query: &mut QuerySpec, rows: &[u64], epsilon: f64) -> Result<Plan, SimulationError> {
     let (job, declared) = simulated_job(query, rows.len(), rows)?;
     query.noise_multiplier =

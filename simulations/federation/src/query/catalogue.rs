@@ -129,7 +129,7 @@ fn column_card(kind: Kind) -> ColumnCard {
     card
 }
 
-/// What [`pool`] has written.
+/// The result of [`pool`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Pooled {
     /// The added column that names each row's agency.
@@ -172,7 +172,8 @@ pub fn pool(
     }
     let target = tributary_files::create_new(out, 0o600).map_err(SimulationError::io(out))?;
     write_rows(&files, &shared, &site, target, out).inspect_err(|_| {
-        // The error that matters is the one above, and a part of a table must not pass for the whole.
+        // Remove the partial file so that it is not mistaken for the whole table. A failure here must not hide the
+        // original error.
         let _ = std::fs::remove_file(out);
     })?;
     Ok(Pooled { site, left_out: left_out.into_iter().cloned().collect() })

@@ -1,4 +1,4 @@
-//! The agencies' tables in a folder: which there are, whether they have the columns of a question, and what these hold.
+//! Finds the agencies' tables in a folder, checks that they have a query's columns, and surveys those columns.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -18,25 +18,26 @@ use crate::tables::own_tables::{has_table_name, tables_named};
 /// One table of each agency.
 #[derive(Debug)]
 pub(super) struct Tables {
-    /// By name of the agency.
+    /// The tables, sorted by agency name.
     pub(super) agencies: Vec<AgencyTable>,
     /// Folders without such a table.
     without: Vec<String>,
 }
 
-/// What was read of all tables together.
+/// The combined survey of all agencies' tables.
 #[derive(Debug, Default)]
 pub struct TableSurvey {
     /// Rows of each agency.
     pub rows: Vec<u64>,
     /// The columns, by the names that they have in the first table.
     pub columns: Vec<(String, Kind)>,
-    /// What may be meant otherwise.
+    /// Notes on values that may be misinterpreted.
     pub remarks: Vec<String>,
 }
 
 impl TableSurvey {
-    /// Columns in which no agency has anything: of files without a header perhaps a name that is mistyped.
+    /// Returns the columns that are empty at every agency. For files without a header, this may indicate a mistyped
+    /// name.
     pub fn empty(&self) -> impl Iterator<Item = &str> {
         let nothing = Kind::texts(Some(Vec::new()));
         let empty = self.columns.iter().filter(move |(_, kind)| *kind == nothing);
@@ -48,7 +49,7 @@ fn data(problem: String) -> SimulationError {
     SimulationError::Data(problem)
 }
 
-/// The entries of a folder, by name.
+/// Returns the entries of a folder, sorted by name.
 pub(super) fn entries(folder: &Path) -> Result<Vec<PathBuf>, SimulationError> {
     if folder.is_file() {
         return Err(SimulationError::Data(format!(
@@ -62,7 +63,7 @@ pub(super) fn entries(folder: &Path) -> Result<Vec<PathBuf>, SimulationError> {
     Ok(paths)
 }
 
-/// What a path is called, without its folder.
+/// Returns the file name of a path.
 fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
@@ -96,7 +97,7 @@ impl Tables {
         }
         if agencies.is_empty() {
             let meant = nearest(table, others.iter().map(String::as_str));
-            let meant = meant.map(|meant| format!("; is {meant} meant?")).unwrap_or_default();
+            let meant = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
             return Err(data(format!(
                 "no agency has a table {table}{meant}: {} needs a folder for each agency with {table}.csv in it (or \
                  .parquet, .jsonl, .xlsx, .csv.gz, .zip)",
@@ -106,7 +107,7 @@ impl Tables {
         Ok(Self { agencies, without })
     }
 
-    /// Whom the answer leaves out.
+    /// Returns a note on the agencies that lack the table.
     pub(super) fn notes(&self) -> Vec<String> {
         match self.without.is_empty() {
             true => Vec::new(),
@@ -135,10 +136,10 @@ impl Tables {
         }
     }
 
-    /// Reads the tables for how they are written, which is kept, and for what their columns hold.
+    /// Detects and stores each table's format, and surveys the contents of `columns`.
     ///
     /// # Errors
-    /// If one cannot be read, or may mean two things.
+    /// If a table cannot be read, or its format is ambiguous.
     pub(super) fn survey(
         &mut self,
         columns: &[String],
@@ -173,7 +174,7 @@ impl Tables {
     }
 }
 
-/// What a column holds that may be meant otherwise.
+/// Returns a note if a column's values may be misinterpreted.
 fn remark(name: &str, profile: &Profile) -> Option<String> {
     if let Some(currencies) = profile.currencies() {
         return Some(format!("{name} has amounts in {currencies}, and no sum or range of these"));
@@ -187,7 +188,7 @@ fn remark(name: &str, profile: &Profile) -> Option<String> {
     }
     let gap = String::from_utf8_lossy(profile.gaps()?).into_owned();
     Some(format!(
-        "{gap} counts as a value of {name}. If it means that there is none, say --missing {gap}"
+        "{gap} counts as a value of {name}. If it marks a missing value, use --missing {gap}"
     ))
 }
 
@@ -197,7 +198,7 @@ fn twins(values: &[String]) -> Option<(&String, &String)> {
     values.iter().find_map(|value| Some((seen.insert(fold(value), value)?, value)))
 }
 
-/// What a question may know of a column. Bounds have to differ.
+/// Converts a column's profile to its query schema type. Equal bounds are widened.
 fn kind(profile: &Profile) -> Kind {
     match profile.kind() {
         survey::Kind::Numbers { min, max, values } => {
@@ -218,7 +219,7 @@ fn days(span: survey::Span) -> Days {
     Days { first: span.first, last: span.last, unit, values: span.values }
 }
 
-/// Does something for each agency, several at once, and returns the results in their order.
+/// Runs `work` for each agency in parallel, and returns the results in order.
 pub(super) fn each<T: Send>(
     agencies: &[AgencyTable],
     work: impl Fn(&AgencyTable) -> Result<T, SimulationError> + Sync,

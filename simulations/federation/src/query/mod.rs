@@ -1,8 +1,8 @@
-//! A question in SQL to virtual agencies, whose tables lie in one folder.
+//! Simulates an SQL query to virtual agencies whose tables are in one folder.
 //!
-//! What each agency counts, how values are rounded, the noise and the answer are what real agencies have. Masks are left
-//! out: they cancel exactly in the sum. Bounds and values of columns are read off the tables, which only somebody may do
-//! who sees all of them anyway.
+//! Counting, rounding, noise and the answer are the same as at real agencies. Masks are omitted because they cancel
+//! exactly in the sum. Column bounds and values are read from the tables, which is acceptable only because the user
+//! already has all of them.
 
 mod analysis;
 pub mod catalogue;
@@ -28,43 +28,43 @@ pub use self::table::FileSettings;
 use self::table::{AgencyTable, Counted};
 use crate::error::SimulationError;
 
-/// Distinct values of a column that are kept where answers are exact.
+/// Limits on the distinct values per column for exact answers.
 const EXACT: Most = Most { numbers: 1 << 20, texts: 1 << 16 };
 
-/// What is asked, of whom, and how.
+/// A simulated query with its data and privacy settings.
 #[derive(Debug, Clone)]
 pub struct QueryRequest {
-    /// The question.
+    /// The SQL text.
     pub sql: String,
-    /// Folder with a folder for each agency.
+    /// Folder with one subfolder per agency.
     pub data: PathBuf,
-    /// What the files there do not show of their own format.
+    /// Format settings that cannot be detected from the files.
     pub files: FileSettings,
     /// Noise multiplier; 0 for the exact answer.
     pub noise: f64,
-    /// Whose presence is hidden, if not a single row's.
+    /// The person column and row limit, if the privacy unit is the person.
     pub person: Option<Person>,
     /// Makes noise and rounding repeatable.
     pub seed: Option<u64>,
 }
 
-/// An answer, and what is to be said beside it.
+/// An answer with its cost and notes.
 #[derive(Debug, Clone)]
 pub struct QueryResult {
     /// The answer.
     pub answer: Answer,
-    /// Agencies that were asked.
+    /// Number of queried agencies.
     pub agencies: usize,
     /// Rows of all tables.
     pub rows: u64,
-    /// What it would cost; absent without noise.
+    /// The privacy cost at real agencies; `None` without noise.
     pub cost: Option<Cost>,
-    /// What the reader has to know.
+    /// Notes for the user.
     pub notes: Vec<String>,
 }
 
 impl QueryResult {
-    /// The answer for people, with a line about agencies and cost.
+    /// Formats the answer as a text table, with a line about agencies and cost.
     pub fn table(&self) -> String {
         let rows = tributary_value::number::thousands(self.rows);
         let cost = self.cost.map(|cost| format!(" Cost to each agency: {cost}."));
@@ -73,7 +73,7 @@ impl QueryResult {
     }
 }
 
-/// A question that is ready to be counted.
+/// A compiled query with its tables.
 struct PreparedQuery {
     spec: QuerySpec,
     tables: Tables,
@@ -83,10 +83,10 @@ struct PreparedQuery {
 }
 
 impl QueryRequest {
-    /// Asks.
+    /// Runs the query.
     ///
     /// # Errors
-    /// What is wrong with the question or the tables, and what to do.
+    /// If the query or the tables are invalid. The message gives the remedy.
     pub fn answer(&self) -> Result<QueryResult, SimulationError> {
         let PreparedQuery { spec, tables, rows, mut notes } = self.prepare(false)?;
         let agencies = tables.agencies.len();
@@ -110,14 +110,13 @@ impl QueryRequest {
         Ok(QueryResult { answer, agencies, rows: rows.iter().sum(), cost, notes })
     }
 
-    /// Says what the question costs, and beside it what the reader has to know. Reads no more than what it has to know
-    /// of its columns.
+    /// Returns the query's privacy cost and notes for the user. Reads only the required column statistics.
     ///
     /// # Errors
     /// As [`QueryRequest::answer`], and without noise.
     pub fn plan(&self) -> Result<(Forecast, Vec<String>), SimulationError> {
         if self.noise == 0.0 {
-            let problem = "--plan says what an answer with noise costs, and --noise 0 has none";
+            let problem = "--plan shows the privacy cost of a noisy answer, and --noise 0 adds no noise";
             return Err(SimulationError::Settings(problem.to_owned()));
         }
         let PreparedQuery { spec, tables, rows, notes } = self.prepare(true)?;
@@ -126,11 +125,11 @@ impl QueryRequest {
         Ok((Forecast::of(&spec, &release, agencies).map_err(accounting)?, notes))
     }
 
-    /// Reads the question and what it has to know of the columns.
+    /// Parses the query, surveys its columns and compiles it.
     fn prepare(&self, plans: bool) -> Result<PreparedQuery, SimulationError> {
         let settings = SimulationError::Settings;
         if self.noise != 0.0 && !(0.1..=1e6).contains(&self.noise) {
-            return Err(settings("--noise is 0, or a noise multiplier from 0.1 to 1e6".to_owned()));
+            return Err(settings("--noise must be 0, or a noise multiplier from 0.1 to 1e6".to_owned()));
         }
         self.files.check()?;
         let question = Question::parse(&self.sql).map_err(|e| settings(e.to_string()))?;
@@ -158,7 +157,7 @@ impl QueryRequest {
             spec.validate().map_err(|e| settings(e.to_string()))?;
             return Ok(PreparedQuery { spec, tables, rows: seen.rows, notes });
         }
-        // Without noise nobody's rows have to be bounded.
+        // Without noise, the rows per person need no limit.
         options.person.iter_mut().for_each(|person| person.records = u32::MAX);
         options.takes_unknown = true;
         let finest = Options { most_values: EXACT.numbers, ..options.clone() };
@@ -182,7 +181,7 @@ impl QueryRequest {
         Ok(PreparedQuery { spec, tables, rows: seen.rows, notes })
     }
 
-    /// What the agencies count, and the sum of what they send, each with its own noise share.
+    /// Returns each agency's counts, and the sum of their vectors with their noise shares.
     fn noisy(
         &self,
         spec: &QuerySpec,

@@ -1,4 +1,4 @@
-//! What is to be said beside an answer, or a refusal, about cells that are not what their column is.
+//! Notes on cells that do not match their column's type, shown with an answer or a refusal.
 
 use std::collections::BTreeSet;
 
@@ -11,20 +11,20 @@ use tributary_value::calendar::Moment;
 use super::files::{TableSurvey, Tables};
 use super::table::{AgencyTable, Counted, column_label};
 
-/// Longest text that is shown.
+/// Maximum characters of a cell that a note quotes.
 const LONGEST: usize = 40;
 
-/// Numbers or days of one column, and cells that are none.
+/// Counts of a column's cells that are valid numbers or dates, and of invalid cells.
 #[derive(Default)]
 struct Cells {
     numbers: u64,
     others: u64,
-    /// The first other cell, and where it is.
+    /// The first invalid cell and its location.
     first: Option<(String, String)>,
 }
 
 impl Cells {
-    /// Of all agencies.
+    /// Counts the cells of all agencies.
     fn of(tables: &Tables, column: &str, are_days: bool) -> Result<Self, DataError> {
         let (mut cells, mut row, mut scratch) = (Self::default(), Row::default(), Vec::new());
         for agency in &tables.agencies {
@@ -54,12 +54,12 @@ impl Cells {
     }
 }
 
-/// A line of an agency's file.
+/// Formats the location of a line in an agency's file.
 fn place(agency: &AgencyTable, line: u64) -> String {
     format!("{}: {}, line {line}", agency.agency, agency.path().display())
 }
 
-/// Why a question that is refused might be about another kind of column than its author thinks.
+/// Returns a refusal's message, with hints where a column's type may differ from what the user expects.
 pub(super) fn explained(refusal: &Refusal, tables: &Tables, seen: &TableSurvey) -> String {
     let mut text = refusal.to_string();
     for (name, kind) in &seen.columns {
@@ -69,7 +69,7 @@ pub(super) fn explained(refusal: &Refusal, tables: &Tables, seen: &TableSurvey) 
         if let Kind::Number { min, max, .. } = kind
             && [min, max].iter().all(|end| Moment::parse_date(&end.to_string()).is_some())
         {
-            text += "\n  if its numbers are days, say --date YYYYMMDD";
+            text += "\n  if its numbers are dates, use --date YYYYMMDD";
         }
         let Kind::Text { values, .. } = kind else { continue };
         let remarks = tables.agencies.iter().flat_map(|agency| &agency.remarks);
@@ -87,18 +87,18 @@ pub(super) fn explained(refusal: &Refusal, tables: &Tables, seen: &TableSurvey) 
         };
         text += &match numbers > others {
             true => format!(
-                "\n  {numbers} cells of {name} are numbers and {others} are not, the first of them {cell:?} ({place}). If \
-                 it means that there is no value, say --missing {cell:?}"
+                "\n  {numbers} cells of {name} are numbers and {others} are not, the first of them {cell:?} \
+                 ({place}). If it marks a missing value, use --missing {cell:?}"
             ),
             false => {
-                format!("\n  the first cell of {name} that is no number is {cell:?} ({place})")
+                format!("\n  the first cell of {name} that is not a number is {cell:?} ({place})")
             }
         };
     }
     text
 }
 
-/// What an answer leaves out of a table.
+/// Returns notes on the rows and cells that an answer omits.
 pub(super) fn left_out(spec: &QuerySpec, tables: &Tables, counted: &[Counted]) -> Vec<String> {
     let mut notes = Vec::new();
     let nobodys = tables.agencies.iter().zip(counted).filter_map(|(agency, counted)| {
@@ -109,7 +109,7 @@ pub(super) fn left_out(spec: &QuerySpec, tables: &Tables, counted: &[Counted]) -
     if let (Some(person), Some((_, first))) = (&spec.person, nobodys.first()) {
         let rows: u64 = nobodys.iter().map(|(rows, _)| rows).sum();
         notes.push(format!(
-            "{rows} rows do not count: {} does not say whose they are. The first is at {first}",
+            "{rows} rows do not count: {} does not identify their person. The first is at {first}",
             person.column
         ));
     }
@@ -134,7 +134,7 @@ pub(super) fn left_out(spec: &QuerySpec, tables: &Tables, counted: &[Counted]) -
         if let Ok(Cells { others, first: Some((cell, place)), .. }) = cells {
             let what = if are_days { "days" } else { "numbers" };
             notes.push(format!(
-                "{others} cells of {name} are no {what} and count as missing, the first of them {cell:?} ({place})"
+                "{others} cells of {name} are not {what} and count as missing, the first of them {cell:?} ({place})"
             ));
         }
     }

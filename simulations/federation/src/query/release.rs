@@ -1,4 +1,4 @@
-//! The release that real agencies would make of a question: from the same job and its plan.
+//! Derives the release for a query from the job and plan that real agencies would use.
 
 use tributary_dp::Release;
 use tributary_job::query::QuerySpec;
@@ -7,10 +7,10 @@ use tributary_sql::DELTA;
 
 use crate::error::SimulationError;
 
-/// Rows of an agency where nothing has been read.
+/// Assumed rows per agency if the tables have not been read.
 const ASSUMED_ROWS: u64 = 1_000_000;
 
-/// Of so many agencies, with the rows of each, or none if nothing has been read.
+/// Returns the release of a query. `rows` holds each agency's row count, and is empty if the tables have not been read.
 pub(super) fn release(
     spec: &QuerySpec,
     agencies: usize,
@@ -19,10 +19,10 @@ pub(super) fn release(
     let (job, declared) = simulated_job(spec, agencies, rows)?;
     let plan = Plan::expected(&job, &declared, false).map_err(SimulationError::settings)?;
     let release = plan.main().release().cloned();
-    release.ok_or_else(|| SimulationError::settings("a question without noise has no release"))
+    release.ok_or_else(|| SimulationError::settings("a query without noise has no release"))
 }
 
-/// Returns the job that would ask so many real agencies, and the rows that they would declare.
+/// Returns the job that would query this many real agencies, and their declared row counts.
 pub(super) fn simulated_job(
     spec: &QuerySpec,
     agencies: usize,
@@ -32,11 +32,11 @@ pub(super) fn simulated_job(
     if agencies < 3 {
         let exact = if spec.analysis.is_some() { "--epsilon none" } else { "--noise 0" };
         return Err(settings(format!(
-            "{agencies} agencies: in a sum over fewer than three, one that works with the aggregator would see another's \
-             part. {exact} answers exactly, and protects nothing"
+            "{agencies} agencies: in a sum over fewer than three, one that colludes with the aggregator would see \
+             another's contribution. {exact} answers exactly, and protects nothing"
         )));
     }
-    // No number depends on names, and folders and files may have any.
+    // Use generated names: the plan does not depend on names, and folder names may be invalid in a job.
     let names: Vec<String> = (0..agencies).map(|agency| format!("agency{agency}")).collect();
     let declared = |agency: usize| rows.get(agency).map_or(ASSUMED_ROWS, |rows| (*rows).max(1));
     let declared: Vec<u64> = (0..agencies).map(declared).collect();

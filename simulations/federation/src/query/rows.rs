@@ -1,7 +1,7 @@
-//! Tables on their way into a question: none of their rows is left out without a word, and how they are written is seen
-//! while they are read.
+//! Table adapters for simulated queries, which never skip a row silently and detect formats while reading.
 //!
-//! Agencies' nodes read tolerantly, because an answer must not depend on a cell. Here the owner of the files asks.
+//! Nodes read tolerantly, because a query's success must not depend on one cell. Here the user owns the files, so
+//! errors can be shown.
 
 use tributary_data::DataError;
 use tributary_data::source::survey::{ColumnSurvey, select_all};
@@ -9,18 +9,18 @@ use tributary_data::source::{Batch, Number, Row, Table};
 
 use crate::tables::own_tables::telling;
 
-/// A table every row of which counts: one that cannot be read is an error. Batches know no lines, so whoever has read some
-/// asks [`EveryRow::finish`] for that error.
+/// A table in which an unreadable row is an error. Batches carry no line numbers, so after reading batches the caller
+/// must call [`EveryRow::finish`] to get that error.
 pub(super) struct EveryRow<'a> {
     table: Box<dyn Table + 'a>,
-    /// Whether cells may be other numbers than their texts say.
+    /// Whether the mapping may give cells other numeric values than their text.
     meanings: bool,
-    /// Whether the last column says whose a row is.
+    /// Whether the last column is the person column.
     persons: bool,
     columns: Vec<String>,
-    /// The line of the first row that is nobody's.
+    /// Line of the first row without a person.
     first_of_nobody: Option<u64>,
-    /// Whether there were batches, and one that may have a row that cannot be read.
+    /// Whether any batch was read, and whether one may have had an unreadable row.
     had_batches: bool,
     had_unreadable: bool,
 }
@@ -32,8 +32,8 @@ impl<'a> EveryRow<'a> {
         Self { table, meanings, persons, columns, first_of_nobody, had_batches, had_unreadable }
     }
 
-    /// The line of the first row that is nobody's, of a table that was read to its end and had so many rows that did not
-    /// count. `again` opens it once more, for lines that batches did not tell.
+    /// Returns the line of the first row without a person, once the table has been read with `unread` rows skipped.
+    /// `reopen` opens the table again to find the line numbers that batches lack.
     pub(super) fn finish(
         self,
         unread: u64,
@@ -48,7 +48,8 @@ impl<'a> EveryRow<'a> {
         Ok(table.first_of_nobody)
     }
 
-    /// Makes cells the numbers that they mean: whoever looks for what a column holds sees texts, and `12,5` is none.
+    /// Replaces cells by their mapped numbers. The column survey parses text, and would not recognise `12,5` as a
+    /// number.
     fn apply_meanings(&self, row: &mut Row) {
         if !self.meanings {
             return;
@@ -101,12 +102,12 @@ impl Table for EveryRow<'_> {
     }
 }
 
-/// A table that somebody reads while it is seen how its columns are written.
+/// A table that detects its columns' formats while it is read.
 pub(super) struct Watched<'a> {
     table: Box<dyn Table>,
     missing: &'a [String],
     seen: &'a mut Option<ColumnSurvey>,
-    /// Columns that were asked for; others that tell something stand behind them.
+    /// Number of requested columns. Extra columns that help format detection follow them.
     width: usize,
 }
 
@@ -147,7 +148,7 @@ impl Table for Watched<'_> {
             seen.add(row, self.missing)?;
         }
         if row.len() > self.width && !row.is_text() {
-            // What nobody asks for may have any encoding.
+            // Columns that were not requested may have any encoding.
             (self.width..row.len()).for_each(|at| row.set_text(at, b""));
         }
         Ok(true)
@@ -200,7 +201,7 @@ mod tests {
 
     use super::*;
 
-    /// What is said of a table with persons that was read in batches, of which so many rows did not count.
+    /// Reads a table with a person column in batches, and finishes it with `unread` skipped rows.
     fn finished(text: &'static [u8], unread: u64) -> Result<Option<u64>, DataError> {
         let open = || Ok(EveryRow::new(Box::new(CsvTable::new(text, b',')?), false, true));
         let (mut table, mut batch) = (open()?, Batch::default());
@@ -214,7 +215,7 @@ mod tests {
     fn rows_of_batches_that_do_not_count_are_named_by_their_lines() {
         assert_eq!(finished(b"x,who\n1,a\n2,b\n", 0).unwrap(), None);
         assert_eq!(finished(b"x,who\n1,a\n2,\n3,\n", 2).unwrap(), Some(3));
-        // Also behind a row that is nobody's.
+        // The error is also reported after a row without a person identifier.
         for text in [&b"x,who\n1,\n2,b\n3\n"[..], b"x,who\n1,\n2,b\n3,\xfc\n"] {
             let error = finished(text, 2).unwrap_err().to_string();
             assert!(error.contains("line 4"), "{error}");

@@ -1,5 +1,5 @@
-//! One agency's table, read as `simulate run` and the agency's node read it: how it is written is seen from the file, and
-//! what it does not show is said in settings.
+//! One agency's table, read as `simulate run` and a node read it. The format is detected from the file, and settings
+//! supply the rest.
 
 use std::path::Path;
 
@@ -17,16 +17,16 @@ use super::rows::{EveryRow, FirstRows, Watched};
 use crate::error::SimulationError;
 use crate::tables::own_tables::{TableFile, TableFormat, telling, with_options};
 
-/// Rows that usually show how a file is written.
+/// Number of leading rows that usually suffice to detect the format.
 const FIRST: usize = 1000;
 
-/// What files do not show of their own format.
+/// Format settings that cannot be detected from the files.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct FileSettings {
-    /// What the files of a simulation do not show, either.
+    /// The format settings that scenarios also have.
     #[command(flatten)]
     pub tables: TableFormat,
-    /// How dates are written that may be two days or none: "M/D/YYYY", "D-MON-YY", "YYYYMMDD".
+    /// The pattern of ambiguous or unrecognised dates: "M/D/YYYY", "D-MON-YY", "YYYYMMDD".
     #[arg(long, value_name = "PATTERN")]
     pub date: Option<String>,
     /// The first of the hundred years that YY in --date may mean: with 1930 that is 1930 to 2029.
@@ -35,12 +35,12 @@ pub struct FileSettings {
 }
 
 impl FileSettings {
-    /// Checks them.
+    /// Validates the settings.
     pub(super) fn check(&self) -> Result<(), SimulationError> {
         let problem = |text: String| SimulationError::Settings(text);
         self.tables.check().map_err(|text| problem(text.replacen("tables.", "--", 1)))?;
         if self.date.is_none() && self.first_year.is_some() {
-            return Err(problem("--first-year has no meaning without --date".to_owned()));
+            return Err(problem("--first-year requires --date".to_owned()));
         }
         let written = self.date.iter().map(|date| ("x".to_owned(), self.dates(date)));
         let found = Findings { written: written.collect(), ..Findings::default() };
@@ -48,7 +48,7 @@ impl FileSettings {
         checked.map(drop).map_err(|e| problem(with_options_of_dates(&e.problem)))
     }
 
-    /// Dates of this pattern.
+    /// Returns the column format for dates of this pattern.
     fn dates(&self, pattern: &str) -> ColumnFormat {
         let date = Some(pattern.to_owned());
         ColumnFormat { date, first_year: self.first_year, ..ColumnFormat::default() }
@@ -60,14 +60,14 @@ fn asks_for_date(open: &Ambiguity) -> bool {
     matches!(open.setting, Setting::Date | Setting::FirstYear) && open.asks_for_setting
 }
 
-/// How a remark names a column, and how the remarks about a column are found.
+/// Returns the label by which remarks name a column. Remarks are also looked up by it.
 pub(super) fn column_label(name: &str) -> String {
     format!("column {name:?}")
 }
 
-/// Advice about dates for people who have options and no mapping.
+/// Rewrites advice on a mapping's date settings in terms of command-line options.
 fn with_options_of_dates(text: &str) -> String {
-    let text = text.replace("set date = ", "say --date ").replace("date = ", "--date ");
+    let text = text.replace("set date = ", "use --date ").replace("date = ", "--date ");
     text.replace("first_year = ", "--first-year ")
 }
 
@@ -76,21 +76,21 @@ fn with_options_of_dates(text: &str) -> String {
 pub(super) struct AgencyTable {
     pub(super) agency: String,
     file: TableFile,
-    /// What its owner should look at.
+    /// Notes for the table's owner.
     pub(super) remarks: Vec<String>,
 }
 
-/// What an agency counts, and what is to be said of it.
+/// An agency's query sums, with its skipped rows.
 pub(super) struct Counted {
     pub(super) sums: QuerySums,
-    /// Rows without a value in the column that says whose they are, and the line of the first.
+    /// Number of rows without a person, and the line of the first.
     pub(super) of_nobody: Option<(u64, u64)>,
     /// Rows of missing cells alone, which do not count, and the line of the first.
     pub(super) blank: Option<(u64, u64)>,
 }
 
 impl AgencyTable {
-    /// A file of which nothing has been seen yet.
+    /// Creates a table whose format has not been detected yet.
     pub(super) fn new(
         agency: String,
         path: &Path,
@@ -100,12 +100,12 @@ impl AgencyTable {
         Ok(Self { agency, file, remarks: Vec::new() })
     }
 
-    /// Its columns; none where each row names its own.
+    /// Returns the column names. The list is empty if each row names its own fields.
     pub(super) fn names(&self) -> Vec<String> {
         self.file.open().ok().and_then(|table| table.names()).unwrap_or_default()
     }
 
-    /// Where it is.
+    /// Returns the file's path.
     pub(super) fn path(&self) -> &Path {
         self.file.path()
     }
@@ -116,7 +116,7 @@ impl AgencyTable {
         selected.map_err(|error| self.refused(&error))
     }
 
-    /// Reads what its columns hold and how they are written.
+    /// Surveys the contents and formats of `columns`.
     pub(super) fn survey(
         &self,
         columns: &[String],
@@ -140,12 +140,12 @@ impl AgencyTable {
         if whole.file.mapping().written() == guess.file.mapping().written() {
             return Ok((whole, seen));
         }
-        // Later rows have shown more than the first ones.
+        // Later rows changed the detected format, so read the table again.
         let (seen, _) = whole.read(columns, most).map_err(refused)?;
         Ok((whole, seen))
     }
 
-    /// That rows may have become texts, or that a node would not take texts for what they are.
+    /// Returns a note if quoted texts may have swallowed rows, or a node would misread them as rows.
     fn remark_on(&self, found: &Findings) -> Option<String> {
         let rule = found.form.and_then(|form| form.texts);
         let place = match found.lost_texts {
@@ -154,21 +154,21 @@ impl AgencyTable {
             None => return None,
         };
         Some(format!(
-            "{}: {}: lines within texts look like rows ({place}). If they are rows, a quotation mark above them is one too \
-             many. If not, save the table as JSON lines or Parquet before an agency registers it",
+            "{}: {}: lines within texts look like rows ({place}). If they are rows, there is a stray quotation mark \
+             above them. If not, save the table as JSON lines or Parquet before an agency registers it",
             self.agency,
             self.path().display()
         ))
     }
 
-    /// Columns whose days have years of two digits, with what to say.
+    /// Returns the date columns with two-digit years, each with a note.
     fn short_years(&self, found: &Findings, columns: &[String]) -> Vec<(String, String)> {
         let own = |name: &str| columns.iter().find(|own| column_key(own) == column_key(name));
         let short = found.unclear.iter().filter(|open| open.setting == Setting::FirstYear);
         let remark = |Ambiguity { column: name, problem: what, .. }: &Ambiguity| {
             let (what, path) = (with_options_of_dates(what), self.path().display());
             let remark = format!(
-                "{}: {path}: {} is taken for texts. If it holds days, {what}",
+                "{}: {path}: {} is read as text. If it holds dates, {what}",
                 self.agency,
                 column_label(name)
             );
@@ -177,7 +177,7 @@ impl AgencyTable {
         short.filter_map(remark).collect()
     }
 
-    /// How the first rows are written.
+    /// Detects the format from the first rows.
     fn first_rows(&self, columns: &[String]) -> Result<Findings, DataError> {
         let mut table = FirstRows::new(self.file.open()?, FIRST);
         let missing = self.file.mapping().missing();
@@ -190,7 +190,7 @@ impl AgencyTable {
         }
     }
 
-    /// Reads it to its end, as far as is known how it is written.
+    /// Surveys the whole table, using the format detected so far.
     fn read(&self, columns: &[String], most: Most) -> Result<(Survey, Findings), DataError> {
         let (missing, mut seen) = (self.file.mapping().missing(), None);
         let watched = Watched::new(self.file.open()?, &missing, &mut seen);
@@ -201,7 +201,7 @@ impl AgencyTable {
         Ok((survey, seen.map(|seen| seen.finish(notes)).unwrap_or_default()))
     }
 
-    /// How these columns are written, if that is clear.
+    /// Resolves the formats of `columns`, or fails if one remains ambiguous.
     fn settle(
         &self,
         found: Findings,
@@ -212,7 +212,7 @@ impl AgencyTable {
         let mut settled = settings.tables.settle(found, columns);
         self.date(&mut settled, columns, settings).map_err(refused)?;
         if !settled.unclear.is_empty() {
-            // An agency that registers the file looks at all of its columns, and others may tell.
+            // Registration inspects all columns, and the other columns may resolve the ambiguity.
             let table = self.file.open();
             let all =
                 table.and_then(|mut table| survey(table.as_mut(), &self.file.mapping().missing()));
@@ -225,7 +225,7 @@ impl AgencyTable {
         }
     }
 
-    /// Takes dates that the cells alone do not show for what a pattern says, whatever stands between their numbers.
+    /// Applies the `--date` pattern, with either separator, to columns whose date format was not detected.
     fn date(
         &self,
         found: &mut Findings,
@@ -258,14 +258,14 @@ impl AgencyTable {
         Ok(())
     }
 
-    /// The same table with what was found in it.
+    /// Returns the same table with the detected format applied.
     fn seen(&self, settings: &FileSettings, found: &Findings) -> Result<Self, SimulationError> {
         let file = settings.tables.seen(self.file.clone(), found);
         let file = file.map_err(|error| self.told(error))?;
         Ok(Self { agency: self.agency.clone(), file, remarks: Vec::new() })
     }
 
-    /// What the table adds to a question's sums.
+    /// Computes the table's contribution to a query's sums.
     pub(super) fn count<R: RngCore + CryptoRng + ?Sized>(
         &self,
         spec: &QuerySpec,
@@ -303,7 +303,7 @@ impl AgencyTable {
         counted.map_err(|error| self.refused(&error))
     }
 
-    /// An open table as it is meant. Where there is nothing to change nothing is copied.
+    /// Wraps an open table for strict reading with its mapping. If the mapping changes nothing, no cells are copied.
     fn every_row<'a>(&'a self, table: Box<dyn Table + 'a>, person: Option<&str>) -> EveryRow<'a> {
         let changes = self.file.has_meanings();
         let table = match changes {
@@ -313,12 +313,12 @@ impl AgencyTable {
         EveryRow::new(table, changes, person.is_some())
     }
 
-    /// Opens it as it is meant.
+    /// Opens the table with its mapping applied.
     pub(super) fn open(&self) -> Result<EveryRow<'_>, DataError> {
         Ok(self.every_row(self.file.open()?, None))
     }
 
-    /// An error about it, with agency, file, cause and what to do.
+    /// Returns an error that names the agency, file, cause and remedy.
     pub(super) fn refused(&self, error: &DataError) -> SimulationError {
         self.told(self.file.refused(error))
     }
@@ -333,7 +333,7 @@ impl AgencyTable {
     }
 }
 
-/// Without columns of `t` and `f`, which questions call so.
+/// Removes the boolean format from columns of `t` and `f`, because queries use these values literally.
 fn plain(mut found: Findings) -> Findings {
     found.written.retain(|_, written| {
         written.truth = false;

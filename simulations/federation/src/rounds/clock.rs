@@ -7,7 +7,7 @@ use tributary_value::calendar::utc;
 /// When every simulation begins: 2026-01-01T00:00:00Z.
 const START: i64 = 1_767_225_600;
 
-/// What one exchange of frames takes, in milliseconds.
+/// Duration of one exchange of frames, in milliseconds.
 const EXCHANGE: u64 = 10;
 
 /// The simulation's clock.
@@ -17,12 +17,12 @@ pub struct VirtualClock {
 }
 
 impl VirtualClock {
-    /// One exchange of frames has passed.
+    /// Advances the clock by one exchange of frames.
     pub fn exchange(&mut self) {
         self.millis += EXCHANGE;
     }
 
-    /// A long wait has passed.
+    /// Advances the clock by `millis`.
     pub fn wait(&mut self, millis: u64) {
         self.millis += millis;
     }

@@ -1,6 +1,6 @@
-//! A virtual node's disk: what it made durable, and nothing else, survives its process.
+//! A virtual node's durable storage, which is the only state that survives a crash.
 //!
-//! Mirrors what a node's database keeps. In memory only.
+//! It mirrors a node's database in memory.
 
 use tributary_engine::engine::{Record, Secret, StoredJob};
 use tributary_ledger::Entry;
@@ -10,7 +10,7 @@ use tributary_ledger::Entry;
 pub struct Disk {
     book: Vec<Entry>,
     job: Option<Job>,
-    /// The last job that is over, where this agency keeps a part of its model.
+    /// The most recently finished job, if this agency has personalised tensors from it.
     over: Option<Job>,
 }
 
@@ -27,7 +27,7 @@ struct Job {
 }
 
 impl Disk {
-    /// Keeps a record, as the daemon's storage does.
+    /// Stores a record, as the daemon's storage does.
     pub fn persist(&mut self, record: Record) {
         match record {
             Record::Book(entry) => self.book.push(entry),
@@ -81,7 +81,7 @@ impl Disk {
                     stored.held_out = Some(table);
                 }
             }
-            // A simulation has one process, which does not contradict itself.
+            // The simulated aggregator cannot equivocate, so checkpoints are not needed.
             Record::Checkpoint { .. } => {}
             Record::Ended { entry, job, keeps, .. } => {
                 self.book.extend(entry);
@@ -89,7 +89,7 @@ impl Disk {
                     self.over = keeps.then_some(ended);
                 }
             }
-            // A simulation asks nobody and keeps no list of peers.
+            // A simulation has no approvals and no pinned keys.
             Record::Requested { .. }
             | Record::RequestClosed { .. }
             | Record::Pinned(_)
@@ -98,7 +98,7 @@ impl Disk {
         }
     }
 
-    /// Entries of the budget book.
+    /// Returns the entries of the budget ledger.
     pub fn book(&self) -> &[Entry] {
         &self.book
     }
@@ -108,7 +108,7 @@ impl Disk {
         self.job.as_ref().map(Job::stored)
     }
 
-    /// What this agency's model is made from, also once the job is over.
+    /// Returns the stored job from which this agency's model is built, even after the job has ended.
     pub fn model(&self) -> Option<StoredJob> {
         self.over.as_ref().or(self.job.as_ref()).map(Job::stored)
     }

@@ -1,6 +1,6 @@
-//! Which process dies when, and when it starts again: a scenario's faults, carried out.
+//! Schedules the crashes and restarts of a scenario's faults.
 //!
-//! Knows round numbers and counts of frames; nothing of what is in them.
+//! This module uses only round numbers and frame counts, never the frames' contents.
 
 use crate::conditions::Fault;
 
@@ -31,7 +31,7 @@ enum Stage {
 }
 
 impl Lifecycle {
-    /// For checked faults; those of unknown agencies never happen.
+    /// Schedules validated faults. Faults of unknown agencies are ignored.
     pub fn new(faults: &[Fault], agencies: &[String]) -> Self {
         let scheduled = |fault: &Fault| {
             let node = agencies.iter().position(|a| *a == fault.agency)?;
@@ -50,7 +50,7 @@ impl Lifecycle {
         }
     }
 
-    /// A node sent so many protocol frames in an exchange of the running round.
+    /// Records that a node sent `frames` protocol frames in the running round.
     pub fn sent(&mut self, node: usize, round: u32, running: bool, frames: usize) {
         self.enter(round, running);
         if let (true, Some(count)) = (running, self.sent.get_mut(node)) {
@@ -58,7 +58,7 @@ impl Lifecycle {
         }
     }
 
-    /// Nodes that die now: their round runs, they have committed to it and are asked for more.
+    /// Returns the nodes that crash now: they have committed to their fault's round and have frames waiting.
     pub fn dying(
         &mut self,
         round: u32,
@@ -78,12 +78,12 @@ impl Lifecycle {
         out
     }
 
-    /// The job waits for agencies that are away: as much time passes as a round takes.
+    /// Counts one round's time spent waiting for crashed agencies.
     pub fn wait(&mut self) {
         self.waited += 1;
     }
 
-    /// Nodes that start again now: early enough to be asked for their round.
+    /// Returns the nodes that restart now, early enough to be invited to their round.
     pub fn returning(&mut self, round: u32) -> Vec<usize> {
         let mut out = Vec::new();
         for fault in &mut self.faults {

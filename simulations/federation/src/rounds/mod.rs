@@ -28,7 +28,7 @@ use node::derive;
 
 pub use kept::KeptRounds;
 
-/// What to simulate.
+/// The inputs of a simulation.
 #[derive(Debug, Clone)]
 pub struct Setup<'a> {
     /// The job.
@@ -37,24 +37,24 @@ pub struct Setup<'a> {
     pub data: &'a DataDir,
     /// Declared number of records of each agency, in the order of the job.
     pub declared: &'a [u64],
-    /// Who computes gradients.
+    /// The kind of trainer that computes gradients.
     pub trainer: TrainerKind,
     /// Seed of everything random that a sum depends on.
     pub seed: u64,
-    /// What happens to its agencies, and how their vectors are added.
+    /// The aggregation protocol, faults, attacks and defence.
     pub conditions: &'a Conditions,
 }
 
 /// A finished run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// Everything that a real run would leave.
+    /// The evidence that a real run would produce.
     pub evidence: Evidence,
     /// Wall-clock milliseconds of each certified round.
     pub round_millis: Vec<f64>,
 }
 
-/// Runs the whole job. `observe` is told of each certified round.
+/// Runs the whole job, and calls `observe` for each certified round.
 ///
 /// # Errors
 /// [`SimulationError::Federation`] if the job stops before its last round; names the reason.
@@ -65,11 +65,11 @@ pub fn run(
     run_watched(setup, &mut KeptRounds::default(), observe, &mut |_| {}, &mut |_, _| {})
 }
 
-/// As [`run`]; goes on after the rounds that an interrupted run has kept, which `observe` is not told of, and keeps its
-/// own. Certificates of the whole protocol have secrets of their own, so that it begins anew each time.
+/// Like [`run`], but resumes from the rounds in `saved` and saves new ones. `observe` is not called for resumed rounds.
+/// The full protocol always restarts, because its certificates depend on fresh secrets.
 ///
-/// `doing` hears in a few words what is going on, from the beginning on: with many agencies the first round is some time
-/// away. `show` sees each state from the one on with which this run begins, once or more.
+/// `on_status` receives short progress messages from the start, since setup takes a while with many agencies.
+/// `on_state` receives the starting state and every later state at least once.
 ///
 /// # Errors
 /// As [`run`], and from the file system.
@@ -80,8 +80,8 @@ pub fn run_watched(
     doing: &mut dyn FnMut(&str),
     show: &mut dyn FnMut(&Plan, &ModelState),
 ) -> Result<Outcome, SimulationError> {
-    doing("the job's plan is made");
-    // Questions are counted before their round, by an engine alone.
+    doing("planning the job");
+    // Queries are counted before their round, which only the engine does.
     let is_question = setup.job.query.is_some();
     match setup.conditions.protocol {
         _ if is_question => protocol::run(setup, observe, doing, show),
@@ -96,7 +96,7 @@ fn manifest(
     keys: &[VerifyingKey],
 ) -> Result<Manifest, SimulationError> {
     let agencies = &setup.job.agencies;
-    // No steward of a simulated agency could approve its study.
+    // Simulated agencies have no data steward who could approve a study.
     let mut gathering = Gathering::new(JobSpec { study: None, project: None, ..setup.job.clone() });
     for (agency, declared) in agencies.iter().zip(setup.declared) {
         gathering.present(agency, *declared, MANIFEST_VERSION);
@@ -113,8 +113,8 @@ fn manifest(
     })
 }
 
-/// The signing key of an agency, or of the `aggregator`, from the seed: the manifest, and with it the model file, stays
-/// the same.
+/// Derives the signing key of an agency or the `aggregator` from the seed, so that the manifest and model file are
+/// reproducible.
 ///
 /// # Errors
 /// If the cryptographic library refuses it.

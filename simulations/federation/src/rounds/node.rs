@@ -1,6 +1,6 @@
-//! A virtual node: the daemon's engine with a virtual disk. Its process can die and start again.
+//! A virtual node: the daemon's engine with a virtual disk, which can crash and restart.
 //!
-//! Knows nothing of the other nodes or of rounds.
+//! This module is independent of other nodes and of rounds.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ use crate::trainers::{self, TrainerKind};
 /// The name by which filters in `SIMULATE_LOG` select this module. It does not follow the module path.
 const LOG_TARGET: &str = "tributary_simulations::federation::node";
 
-/// What a virtual node is made of.
+/// The configuration of a virtual node.
 pub struct NodeSetup {
     /// Its agency.
     pub agency: String,
@@ -39,9 +39,9 @@ pub struct NodeSetup {
     pub table: PathBuf,
     /// Public files that the job may name.
     pub assets: Assets,
-    /// The public constant N_i.
+    /// The declared record count, the public constant N_i.
     pub declared_records: u64,
-    /// Who computes gradients.
+    /// The kind of trainer that computes gradients.
     pub trainer: TrainerKind,
     /// Key that signs its messages.
     pub identity: Arc<Identity>,
@@ -49,9 +49,9 @@ pub struct NodeSetup {
     pub aggregator: VerifyingKey,
     /// Seed of its randomness.
     pub seed: u64,
-    /// Terms of the dataset's account.
+    /// The dataset's privacy budget.
     pub limit: BudgetLimit,
-    /// What may run.
+    /// The policy for accepting jobs.
     pub policy: Policy,
 }
 
@@ -127,26 +127,25 @@ impl VirtualNode {
         Ok(hello)
     }
 
-    /// The process dies: memory and unread frames are gone.
+    /// Simulates a crash, which discards memory and unread frames.
     pub fn kill(&mut self) {
         self.engine = None;
         self.inbox.clear();
     }
 
-    /// A frame arrives; lost if no process runs.
+    /// Queues a frame, or drops it if the node is down.
     pub fn receive(&mut self, frame: ToNode) {
         if self.is_up() {
             self.inbox.push_back(frame);
         }
     }
 
-    /// Whether frames wait.
+    /// Returns whether frames are queued.
     pub fn has_mail(&self) -> bool {
         !self.inbox.is_empty()
     }
 
-    /// Takes the frames that wait and returns what it sends, having made durable what comes
-    /// before.
+    /// Processes the queued frames and returns the frames to send, after persisting the records that precede them.
     pub fn work(&mut self, clock: VirtualClock) -> Vec<FromNode> {
         let Some(engine) = &mut self.engine else { return Vec::new() };
         let (now, mut sent) = (clock.node(), Vec::new());
@@ -206,7 +205,7 @@ impl VirtualNode {
             constant_time: false,
             simulated: true,
             randomness: Box::new(move || {
-                // The count goes on over restarts: noise is never drawn twice.
+                // The counter survives restarts, so noise is never reused.
                 let draw = draws.fetch_add(1, Ordering::Relaxed);
                 Ok(SecretRng::danger_deterministic(derive(seed, "randomness", &agency, draw)))
             }),
@@ -214,7 +213,7 @@ impl VirtualNode {
     }
 }
 
-/// Counts questions in a table. A simulated agency has no card, and so hides nothing.
+/// Returns the query counter for a table. A simulated agency has no dataset card, and so hides no columns.
 fn counter(table: PathBuf) -> QueryCounter {
     Box::new(move |spec, _, grid, rng| {
         let rows = source::open(&table, Reading::of(&table));
@@ -238,7 +237,7 @@ pub fn derive(seed: u64, purpose: &str, name: &str, count: u64) -> [u8; 32] {
     tributary_secagg::hash("tributary/simulation/v1", &parts).0
 }
 
-/// A policy that allows this job: a simulation asks nobody for approval.
+/// Returns a policy that accepts this job without approval.
 pub fn policy_for(job: &Job) -> Policy {
     let (spec, plan) = (job.spec(), job.plan());
     Policy {
@@ -283,7 +282,7 @@ pub fn policy_for(job: &Job) -> Policy {
     }
 }
 
-/// Terms under which the whole job fits into a dataset's account.
+/// Returns a privacy budget that is large enough for the whole job.
 ///
 /// # Errors
 /// From the accountant, or if no account could hold the job.
@@ -299,7 +298,7 @@ pub fn limit_for(job: &Job) -> Result<BudgetLimit, SimulationError> {
     };
     let cost = JobCost::of(privacy, unit, 0).map_err(|e| refuse(e.to_string()))?;
     let mut epsilon = privacy.epsilon().map_err(|e| refuse(e.to_string()))?.epsilon;
-    // Jobs that are chosen one after the other cost a little more than one alone.
+    // The budget accounts for adaptively chosen jobs, which costs slightly more than the job's own epsilon.
     for _ in 0..64 {
         if let Some(limit) = any(epsilon).filter(|limit| limit.holds(&cost)) {
             return Ok(limit);

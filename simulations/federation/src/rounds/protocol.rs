@@ -1,8 +1,8 @@
-//! The whole protocol: one coordinator and one engine per agency exchange frames in virtual time.
+//! The full protocol: one coordinator and one engine per agency exchange frames in virtual time.
 //!
-//! What the coordinator sent is worked on by all nodes at once (on as many threads as trainers work at a time), then
-//! their answers go to the coordinator in roster order. Key-agreement keys come from the operating system, because
-//! masks cancel and no sum depends on them.
+//! All nodes process the coordinator's frames in parallel, with one thread per concurrent trainer. Their replies then
+//! reach the coordinator in roster order. Key-agreement keys come from the operating system, because masks cancel and
+//! no sum depends on them.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -31,10 +31,10 @@ const LOG_TARGET: &str = "tributary_simulations::federation::protocol";
 const TIMEOUTS: Timeouts =
     Timeouts { gather: 60_000, step: 60_000, train: 600_000, rejoin: 600_000 };
 
-/// How long nothing happens between two ticks, in virtual milliseconds.
+/// Virtual milliseconds between two idle ticks.
 const IDLE: u64 = 1_000;
 
-/// Runs the whole job; `doing` hears what goes on before the first round.
+/// Runs the whole job. `on_status` receives progress messages until the first round ends.
 ///
 /// # Errors
 /// If the job stops before its last round.
@@ -61,7 +61,7 @@ struct Federation {
     coordinator: Coordinator,
     bridge: Bridge,
     nodes: Vec<VirtualNode>,
-    /// Nodes that work at a time.
+    /// Number of nodes that compute concurrently.
     at_once: NonZeroUsize,
     lifecycle: Lifecycle,
     clock: VirtualClock,
@@ -71,7 +71,7 @@ struct Federation {
     /// Effects not yet carried out.
     effects: Vec<Effect>,
     ended: Option<(bool, String)>,
-    /// Whether the agencies keep tensors for themselves.
+    /// Whether the job has personalised tensors.
     keeps_models: bool,
 }
 
@@ -127,7 +127,7 @@ impl Federation {
         })
     }
 
-    /// Every process starts and connects.
+    /// Starts and connects every node.
     fn open(&mut self, doing: &mut dyn FnMut(&str)) -> Result<(), SimulationError> {
         let count = self.nodes.len();
         (0..count).try_for_each(|i| {
@@ -136,7 +136,7 @@ impl Federation {
         })
     }
 
-    /// One exchange; true once the job is over.
+    /// Runs one exchange of frames. Returns true once the job is complete.
     fn step(
         &mut self,
         observe: &mut dyn FnMut(&RoundEntry),
@@ -144,7 +144,7 @@ impl Federation {
     ) -> Result<bool, SimulationError> {
         self.carry_out(observe)?;
         if let Some((complete, reason)) = self.ended.take() {
-            // The nodes hear of the end and close their books.
+            // Deliver the end of the job, so that the nodes settle their budget ledgers.
             self.work(&mut |_| {});
             if self.keeps_models {
                 let model = |node: &VirtualNode| Some((node.agency().to_owned(), node.model()?));
@@ -165,8 +165,8 @@ impl Federation {
         }
         self.carry_out(observe)?;
         if !self.nodes.iter().any(VirtualNode::has_mail) {
-            // Nobody has anything to do: only time can go on from here.
-            // The pause before a retry brings nobody back sooner; a wait for missing agencies does.
+            // No frames are pending, so advance the clock. Waiting for missing agencies brings their restart closer;
+            // the pause before a retry does not.
             let progress = self.coordinator.progress();
             let present = self.nodes.len().saturating_sub(progress.missing.len());
             let needed = usize::from(self.coordinator.job().plan().thresholds.u_min);
@@ -178,9 +178,9 @@ impl Federation {
             return Ok(false);
         }
         let sent = match self.coordinator.progress().phase {
-            // Rounds are told of by their entries.
+            // Later rounds report progress through their log entries.
             _ if !self.round_millis.is_empty() => self.work(&mut |_| {}),
-            JobPhase::Offering => self.work(&mut said("agencies look at the job", doing)),
+            JobPhase::Offering => self.work(&mut said("agencies check the job", doing)),
             JobPhase::Keying => self.work(&mut said("agencies agree on keys", doing)),
             _ => self.work(&mut said("agencies work on the first round", doing)),
         };
@@ -198,8 +198,8 @@ impl Federation {
         Ok(false)
     }
 
-    /// Lets every node work on the frames that wait for it; answers in roster order. `done` hears how many of how many
-    /// are through.
+    /// Lets every node process its queued frames, and returns the replies in roster order. `done` receives the
+    /// completed and total counts.
     fn work(&mut self, done: &mut dyn FnMut((usize, usize))) -> Vec<(usize, Vec<FromNode>)> {
         let clock = self.clock;
         let busy = self.nodes.iter_mut().enumerate().filter(|(_, node)| node.has_mail());
@@ -213,7 +213,7 @@ impl Federation {
         )
     }
 
-    /// What an agency says it takes part with is evidence.
+    /// Adds an agency's source statement to the evidence.
     fn keep_source(&mut self, frame: &FromNode) -> Result<(), SimulationError> {
         let FromNode::JobReply(JobReply { source: Some(source), .. }) = frame else {
             return Ok(());
@@ -291,7 +291,7 @@ impl Federation {
     }
 }
 
-/// Says what is going on and how far it is.
+/// Returns a callback that reports a step with its progress.
 fn said<'a>(what: &'a str, doing: &'a mut dyn FnMut(&str)) -> impl FnMut((usize, usize)) + 'a {
     move |(through, count)| doing(&format!("{what}: {through} of {count}"))
 }

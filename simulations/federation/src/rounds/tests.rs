@@ -1,9 +1,9 @@
-//! What is said before the first round.
+//! Tests the progress messages before the first round.
 
 use super::fixtures::Toy;
 use super::*;
 
-/// Many agencies take a while to look at a job and to agree on keys: whoever waits hears how far they are.
+/// With many agencies, accepting a job and agreeing on keys take a while, so both report progress.
 #[test]
 fn every_step_before_the_first_round_is_told_of() {
     let mut scenario = Toy::load();
@@ -34,10 +34,10 @@ fn every_step_before_the_first_round_is_told_of() {
         said.iter().position(|line| line == text).unwrap_or_else(|| panic!("{text}: {said:?}"))
     };
     let order = [
-        at("the job's plan is made"),
+        at("planning the job"),
         at("agencies connect: 5 of 5"),
-        at("agencies look at the job: 1 of 5"),
-        at("agencies look at the job: 5 of 5"),
+        at("agencies check the job: 1 of 5"),
+        at("agencies check the job: 5 of 5"),
         at("agencies agree on keys: 5 of 5"),
         at("agencies work on the first round: 5 of 5"),
     ];

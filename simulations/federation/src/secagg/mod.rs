@@ -1,8 +1,8 @@
-//! A calculator for secure aggregation: what follows from a number of agencies, a model's size and
-//! the dropouts that are expected - thresholds, what is tolerated, traffic, time, and in plain words
-//! what the aggregator can learn - and one real round at these settings ([`trial`]).
+//! The secure aggregation calculator. From the number of agencies, the model size and the expected dropouts, it derives
+//! thresholds, tolerances, traffic and time, and describes what the aggregator can learn. [`trial`] runs one real round
+//! with these settings.
 //!
-//! It knows no job and no data; a job's own plan is printed by `simulate check-config`.
+//! It is independent of jobs and data. `simulate check-config` prints a job's own plan.
 
 mod page;
 pub mod party;
@@ -17,7 +17,7 @@ use crate::whole::whole;
 use traffic::Shape;
 pub use traffic::{Rates, Times, Traffic};
 
-/// What is asked.
+/// The inputs of the calculator.
 #[derive(Debug, Clone, PartialEq, clap::Args)]
 pub struct Settings {
     /// Agencies on the roster.
@@ -32,13 +32,13 @@ pub struct Settings {
     /// Share of the agencies that may collude with the aggregator.
     #[arg(long, value_name = "P", default_value_t = 0.1)]
     pub corrupt: f64,
-    /// Fewest agencies in a sum, whatever else follows.
+    /// Lower limit on the number of agencies in a sum.
     #[arg(long, value_name = "N", default_value_t = 5)]
     pub min_survivors: u16,
     /// Bits of a lane, 1 to 32.
     #[arg(long, value_name = "B", default_value_t = 32)]
     pub bits: u8,
-    /// Largest integer, positive or negative, in an agency's vector: is the sum sure to fit?
+    /// Largest absolute value in an agency's vector, to check that the sum cannot overflow.
     #[arg(long, value_name = "V")]
     pub max_value: Option<u64>,
     /// Shares needed to reconstruct a seed, instead of the smallest safe number.
@@ -49,10 +49,10 @@ pub struct Settings {
     pub cohort: Option<u16>,
 }
 
-/// What follows from it.
+/// The results of the calculator.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Calculation {
-    /// N.
+    /// Number of agencies, N.
     pub nodes: u16,
     /// Agencies invited to a round.
     pub cohort: u16,
@@ -64,17 +64,17 @@ pub struct Calculation {
     pub graph: &'static str,
     /// Peers of a node.
     pub degree: u16,
-    /// C, agencies that may work for the aggregator.
+    /// C, the number of agencies that may collude with the aggregator.
     pub corrupt: u16,
     /// tau, signatures of a quorum.
     pub quorum: u16,
-    /// Shares that open a seed.
+    /// Shares needed to reconstruct a seed.
     pub shamir_t: u16,
-    /// Smallest survivor set that is opened.
+    /// Minimum number of survivors whose sum is unmasked.
     pub u_min: u16,
     /// Agencies of the cohort that may be missing.
     pub tolerated_dropouts: u16,
-    /// Honest agencies that are in every sum at least.
+    /// Minimum number of honest agencies in a sum.
     pub honest_survivors: u16,
     /// Largest integer that every agency may put into a lane without the sum wrapping.
     pub max_value: u64,
@@ -84,7 +84,7 @@ pub struct Calculation {
     pub times: Times,
 }
 
-/// The thresholds of settings, or the sentence that says what to change.
+/// Derives the thresholds from the settings.
 ///
 /// # Errors
 /// [`SimulationError::Settings`] if the numbers do not protect the agencies, cannot be met, or the
@@ -119,7 +119,7 @@ pub fn thresholds(settings: &Settings) -> Result<Thresholds, SimulationError> {
     Ok(thresholds)
 }
 
-/// Everything that follows from settings, with this machine's rates.
+/// Computes all results for the settings, using this machine's rates.
 ///
 /// # Errors
 /// As [`thresholds`]; also if the lanes are too narrow for the values.
@@ -130,7 +130,7 @@ pub fn calculate(settings: &Settings, rates: &Rates) -> Result<Calculation, Simu
         return Err(SimulationError::Settings(text));
     };
     if settings.dim == 0 {
-        return Err(SimulationError::Settings("a vector of no lanes: --dim is at least 1".into()));
+        return Err(SimulationError::Settings("the vector has no lanes: --dim must be at least 1".into()));
     }
     let max_value = check_range(settings, bits)?;
     let cohort = settings.cohort.unwrap_or(settings.nodes);
@@ -154,7 +154,7 @@ pub fn calculate(settings: &Settings, rates: &Rates) -> Result<Calculation, Simu
     })
 }
 
-/// The largest value a lane takes from every agency, if the asked one does not wrap the sum.
+/// Returns the largest safe value per agency and lane, or fails if `max_value` could overflow the sum.
 fn check_range(settings: &Settings, bits: LaneBits) -> Result<u64, SimulationError> {
     let half = 1u64 << (bits.bits() - 1);
     let n = u64::from(settings.nodes);

@@ -1,5 +1,4 @@
-//! A calculation for people: the numbers with what they mean, and in plain words what the aggregator
-//! can and cannot learn at these settings.
+//! Formats a calculation for users, and explains what the aggregator can and cannot learn with its settings.
 
 use std::fmt;
 
@@ -21,7 +20,7 @@ impl Calculation {
         let Self { nodes, cohort, degree, tolerated_dropouts, .. } = *self;
         let (peers, holders) = match self.graph {
             "complete" => ("every other agency".to_owned(), cohort),
-            _ => (format!("{degree} others, drawn by a coin of all agencies"), degree),
+            _ => (format!("{degree} others, chosen by a joint coin toss"), degree),
         };
         [
             Section::new("Thresholds").facts([
@@ -49,8 +48,8 @@ impl Calculation {
                 ("the aggregator moves", bytes(traffic.aggregator)),
             ]),
             Section::new("Computation of a round on one core of this machine, masks only").facts([
-                ("an agency puts its masks on in", seconds(times.node_masking)),
-                ("the aggregator takes them off in", seconds(times.unmasking)),
+                ("an agency masks its vector in", seconds(times.node_masking)),
+                ("the aggregator unmasks a sum in", seconds(times.unmasking)),
                 ("with the expected dropouts in", seconds(times.unmasking_with_dropouts)),
             ]),
         ]
@@ -73,8 +72,8 @@ impl Calculation {
                 .list(["who took part, when, from where, and how many bytes were sent"]),
             Section::new("What it cannot learn").list([
                 &format!("any single agency's vector, as long as no more than {c} of {nodes} agencies help it"),
-                "anything of a round that is over, from a node that is broken into afterwards; also not with a quantum \
-                 computer that records everything today",
+                "anything about a finished round from a node that is compromised later, even with recorded traffic \
+                 and a quantum computer",
             ]),
             Section::new("What secure aggregation alone does not promise")
                 .list([format!(
@@ -86,7 +85,7 @@ impl Calculation {
     }
 }
 
-/// A number of bytes as people say it.
+/// Formats a byte count with a decimal unit.
 pub(super) fn bytes(count: u64) -> String {
     let units = ["kB", "MB", "GB", "TB"];
     if count < 1000 {
@@ -103,7 +102,7 @@ pub(super) fn bytes(count: u64) -> String {
     if value < 10.0 { format!("{value:.1} {name}") } else { format!("{value:.0} {name}") }
 }
 
-/// A duration as people say it.
+/// Formats a duration with a suitable unit.
 pub(super) fn seconds(s: f64) -> String {
     match s {
         s if s < 1e-3 => format!("{:.0} us", s * 1e6),

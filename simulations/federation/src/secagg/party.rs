@@ -1,6 +1,6 @@
-//! One node's machines from the epoch's first message to the last certified result, driven by the
-//! messages of the aggregator alone. It knows no connection and no clock; its vectors come from
-//! whoever uses it. Nothing is stored: a trial has no budget to charge.
+//! One node's protocol state machines, from key agreement to the last certified result, driven only by the aggregator's
+//! messages. This module has no connection or clock, and the caller supplies the vectors. Nothing is stored, because a
+//! trial has no budget to charge.
 
 use tributary_dp::SecretRng;
 use tributary_secagg::{
@@ -10,10 +10,10 @@ use tributary_secagg::{
 
 use crate::SimulationError;
 
-/// What a party says, or why it cannot go on.
+/// The result of a protocol step.
 pub type Result<T> = std::result::Result<T, SimulationError>;
 
-/// A trial that cannot go on.
+/// Returns the error for a trial that cannot continue.
 pub fn stopped(why: impl ToString) -> SimulationError {
     SimulationError::federation(why)
 }
@@ -21,7 +21,7 @@ pub fn stopped(why: impl ToString) -> SimulationError {
 /// Attempts that a round may have; here it has one.
 const MAX_ATTEMPTS: u16 = 2;
 
-/// Where a node's vectors come from and where the sums go.
+/// The source of a node's vectors and the consumer of the sums.
 pub trait Vectors {
     /// The vector of a round.
     ///
@@ -29,14 +29,14 @@ pub trait Vectors {
     /// If there is none.
     fn vector(&mut self, round: u32) -> Result<Lanes>;
 
-    /// The sum of that round.
+    /// Receives the unmasked sum of the round.
     ///
     /// # Errors
     /// If it is not a sum of a round.
     fn opened(&mut self, sum: Lanes) -> Result<()>;
 }
 
-/// What a node sends.
+/// A node's output to the aggregator.
 pub enum Reply {
     /// One message.
     Message(NodeMessage),
@@ -55,7 +55,7 @@ enum Keys {
 /// A node.
 pub struct Party<V> {
     config: NodeConfig,
-    /// What every round's view has in common.
+    /// The fields that all rounds' views share.
     base: RoundView,
     facts: Facts,
     keys: Keys,
@@ -63,18 +63,18 @@ pub struct Party<V> {
     rng: SecretRng,
     /// The vectors.
     pub vectors: V,
-    /// Rounds whose result is certified.
+    /// Number of certified rounds.
     pub certified: u32,
 }
 
-/// What a round rests on: the state and the result before it.
+/// The number of a round, with the state and result that it builds on.
 #[derive(Debug, Clone, Copy)]
 pub struct Facts {
     /// Number of the round.
     pub round: u32,
     /// Hash of the state.
     pub state: Digest,
-    /// Digest of the result certificate before.
+    /// Digest of the previous round's certificate.
     pub previous: Digest,
 }
 
@@ -89,7 +89,7 @@ impl Facts {
     }
 }
 
-/// The state that follows from a sum: it stands for the model.
+/// Derives a placeholder state hash from a sum, since a trial has no model.
 pub fn state_of(sum_root: &Digest) -> Digest {
     hash("trial state", &[&sum_root.0])
 }
@@ -105,10 +105,10 @@ impl<V: Vectors> Party<V> {
         Ok(Self { config, base, facts, keys, round: None, rng, vectors, certified: 0 })
     }
 
-    /// Takes a message of the aggregator.
+    /// Handles a message from the aggregator.
     ///
     /// # Errors
-    /// Whatever would end a round: there is nothing to measure then.
+    /// On any failure that would end a round, which leaves nothing to measure.
     pub fn handle(&mut self, message: ServerMessage) -> Result<Vec<Reply>> {
         let mut replies = Vec::new();
         let outputs = match message {
@@ -132,7 +132,7 @@ impl<V: Vectors> Party<V> {
         Ok(replies)
     }
 
-    /// The answer to a message of an epoch's set-up, or the message if it is none.
+    /// Handles a key agreement message and returns the reply. Any other message is handed back.
     fn keying(
         &mut self,
         message: ServerMessage,

@@ -8,7 +8,7 @@ use serde::Serialize;
 use tributary_secagg::mask::{MaskKey, Sign, apply_all};
 use tributary_secagg::{CHUNK_LANES, LaneBits, Thresholds};
 
-/// What the sizes depend on.
+/// The parameters that determine message sizes.
 pub(super) struct Shape {
     pub(super) thresholds: Thresholds,
     pub(super) cohort: u16,
@@ -16,7 +16,7 @@ pub(super) struct Shape {
     pub(super) bits: LaneBits,
 }
 
-/// Bytes of one round if nobody drops out, protocol frames only.
+/// Bytes of protocol frames in one round without dropouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Traffic {
     /// A node's masked vector.
@@ -91,13 +91,13 @@ pub struct Rates {
 }
 
 impl Rates {
-    /// Measured on this machine, in a few hundredths of a second.
+    /// Measures this machine's rates, which takes a few hundredths of a second.
     #[must_use]
     pub fn measured() -> Self {
         Self { mask_narrow: measure(vec![0u16; LANES]), mask_wide: measure(vec![0u32; LANES]) }
     }
 
-    /// Those of one core of an EPYC Milan class machine, for tests.
+    /// Returns the rates of one EPYC Milan class core, for tests.
     #[must_use]
     pub fn of_reference() -> Self {
         Self { mask_narrow: 0.16e-9, mask_wide: 0.32e-9 }
@@ -121,11 +121,11 @@ fn measure<L: tributary_secagg::mask::Lane>(mut lanes: Vec<L>) -> f64 {
 /// Seconds of one round on one core, masks only: the arithmetic that grows with the model.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Times {
-    /// A node puts its masks on.
+    /// Time for a node to mask its vector.
     pub node_masking: f64,
-    /// The aggregator takes the self masks off if nobody drops out.
+    /// Time for the aggregator to remove the self masks, without dropouts.
     pub unmasking: f64,
-    /// The same if the expected share drops out after the grant.
+    /// Unmasking time if the expected fraction drops out after the upload grant.
     pub unmasking_with_dropouts: f64,
 }
 

@@ -1,8 +1,9 @@
-//! One real round in this process: every node and the aggregator with their own keys, every message
-//! as bytes, without a network. The expected share of the nodes vanishes between the grant and its
-//! upload, and the sum is checked against the vectors.
+//! Runs one real secure aggregation round in this process. Every party has its own keys, and every message is
+//! serialised. The expected fraction of nodes drops out between the grant and the upload, and the sum is checked
+//! against the vectors.
 //!
-//! It goes in steps: all nodes that have mail answer it, on several threads; then the aggregator takes the answers.
+//! The round proceeds in steps: all nodes process their queued frames in parallel, then the aggregator processes the
+//! replies.
 
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -21,12 +22,12 @@ use super::party::{Party, Reply, Result, Vectors, state_of, stopped};
 use super::{Settings, thresholds};
 use crate::parallel;
 
-/// What a round came to.
+/// The measurements of a trial round.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Trial {
     /// Nodes in the sum.
     pub survivors: usize,
-    /// Nodes that vanished after the grant.
+    /// Nodes that dropped out after the upload grant.
     pub vanished: usize,
     /// Whether the sum is exactly that of the survivors' vectors.
     pub exact: bool,
@@ -38,13 +39,13 @@ pub struct Trial {
     pub key_agreement: f64,
     /// Seconds of the round, for all parties together on this machine.
     pub round: f64,
-    /// Of these, at the aggregator.
+    /// Seconds of the round spent at the aggregator.
     pub aggregator: f64,
     /// Agencies that hold the certified result.
     pub certified: usize,
 }
 
-/// Runs it. `step` hears what is being done.
+/// Runs the trial. `step` receives progress messages.
 ///
 /// # Errors
 /// [`crate::SimulationError::Settings`] if the settings are refused, [`crate::SimulationError::Federation`] if a
@@ -89,7 +90,7 @@ pub fn run(
     })
 }
 
-/// A node's vector: any lanes do that differ between nodes.
+/// A node's test vector, which only has to differ between nodes.
 struct TestVector {
     node: NodeIndex,
     view: RoundView,
@@ -141,7 +142,7 @@ struct World {
     view: RoundView,
     cohort: u16,
     limits: Limits,
-    /// Nodes that will vanish, or have.
+    /// The nodes chosen to drop out.
     gone: NodeSet,
     vanished: bool,
     threads: NonZeroUsize,
@@ -199,7 +200,7 @@ impl World {
         })
     }
 
-    /// Carries messages until nobody has any to say.
+    /// Delivers messages until no party has any left to send.
     fn settle(&mut self, machine: &mut Machine, mut out: Vec<ServerOutput>) -> Result<()> {
         while !out.is_empty() {
             let (mut mail, had_vanished) = (vec![Vec::new(); self.parties.len()], self.vanished);
@@ -243,7 +244,7 @@ impl World {
         Ok(())
     }
 
-    /// Puts a message into the mail of nodes. The grant is the last that those get who vanish.
+    /// Queues a message for nodes. Dropouts receive nothing after the upload grant.
     fn post(
         &mut self,
         mail: &mut [Mail],
@@ -261,7 +262,7 @@ impl World {
         self.vanished |= message.kind() == Kind::UploadGrant;
     }
 
-    /// What each node that has mail says to it.
+    /// Returns each node's replies to its queued frames.
     fn answers(&mut self, mail: Vec<Mail>) -> Vec<(NodeIndex, Result<Vec<Reply>>)> {
         let limits = &self.limits;
         let answer = |party: &mut Party<TestVector>, mail: Mail| {

@@ -1,7 +1,7 @@
-//! Whether tables have what a job reads and learns, before anything is trained.
+//! Checks before training that the tables contain the job's features and labels.
 //!
-//! Counts over all agencies and shows cells, as simulations may. A real agency tells its own data steward alone: see
-//! [`tributary_data::report`].
+//! The checks count across agencies and quote cells, which only a simulation may do. A real agency reports only to its
+//! own data steward; see [`tributary_data::report`].
 
 use std::collections::BTreeSet;
 
@@ -14,18 +14,18 @@ use crate::tables::data::{DataDir, Tables};
 use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::TextTable;
 
-/// Share of a column's cells from which people are warned.
+/// Fraction of a column's cells from which a warning is given.
 const NOTABLE: f64 = 0.05;
 
-/// The same of cells beyond the job's bounds: a code for missing values is in few.
+/// Warning threshold for out-of-bounds cells. It is low because a missing-value code may be rare.
 const NOTABLE_BEYOND: f64 = 0.01;
 
-/// The same where `simulate new` chose the bounds: more than its clamped tails and the usual sentinels together.
+/// Warning threshold for bounds that `simulate new` chose. It exceeds the clamped tails and typical sentinels together.
 const NOTABLE_BEYOND_DRAFTED: f64 = 0.25;
 
 impl Tables {
-    /// Checks that there is something to learn from the tables, which were read from `data`. Returns what a model would not
-    /// see or would learn wrongly, in a line each.
+    /// Checks that a model can learn from the tables, which were read from `data`. Returns warnings about data that it
+    /// would ignore or misread.
     ///
     /// # Errors
     /// Names a label or a category whose values are not those of the job.
@@ -78,10 +78,10 @@ impl Tables {
             .collect()
     }
 
-    /// Checks that the held-out records can measure a model that tells two values apart.
+    /// Checks that the test table of a binary task has both classes.
     ///
     /// # Errors
-    /// Which of the two is not there.
+    /// If a class is missing.
     pub fn check_test(&self, spec: &DataSpec) -> Result<(), SimulationError> {
         let is_binary = matches!(spec.label.values, LabelValues::Binary { .. });
         match spec.label.lacks(&self.test.classes()).filter(|_| is_binary) {
@@ -93,7 +93,8 @@ impl Tables {
         }
     }
 
-    /// Classes that no record has. One agency may well lack some, and all of them together those of a long list.
+    /// Warns about classes that no record has. Single agencies may lack classes, and a long class list may have unused
+    /// entries.
     fn absent_classes(
         &self,
         spec: &DataSpec,
@@ -111,7 +112,7 @@ impl Tables {
         Ok(if absent.is_empty() { Vec::new() } else { vec![warning] })
     }
 
-    /// Category columns whose values the job's list mostly lacks, in a line each.
+    /// Warns about categorical columns with many values that the job does not list.
     fn unlisted(&self, spec: &DataSpec, data: &DataDir) -> Result<Vec<String>, SimulationError> {
         let columns = spec.features.iter().filter_map(|feature| match feature {
             FeatureSpec::Category { column, .. } => Some(column),
@@ -207,7 +208,7 @@ impl Tables {
         warnings
     }
 
-    /// The error about a column that has nothing of what the job reads there, with what it has.
+    /// Returns the error for a column with none of the job's values, quoting the values found.
     fn nothing_in(&self, data: &DataDir, column: &str, problem: &str) -> SimulationError {
         match self.cells(data, column) {
             Ok(cells) => {
@@ -218,9 +219,9 @@ impl Tables {
         }
     }
 
-    /// What stands in a column, as far as one can tell from its first values.
+    /// Returns the first distinct values of a column.
     fn cells(&self, data: &DataDir, column: &str) -> Result<BTreeSet<String>, SimulationError> {
-        /// More than a line has room for.
+        /// More values than a message can list.
         const ENOUGH: usize = 20;
         let (mut found, mut scratch) = (BTreeSet::new(), Vec::new());
         for (agency, _) in &self.silos {

@@ -1,7 +1,7 @@
 //! The agencies' tables and the common test table on disk.
 //!
-//! One folder: `<agency>/train.csv` for each agency and `test.csv`. Knows paths and loading; not
-//! where the tables come from.
+//! One folder holds `<agency>/train.csv` for each agency, and `test.csv`. This module locates and loads the tables,
+//! regardless of their origin.
 
 use std::path::{Path, PathBuf};
 
@@ -21,7 +21,7 @@ pub struct DataDir {
     root: PathBuf,
     /// The column by which rows of one person were kept together, also where the job does not read it.
     persons: Option<String>,
-    /// Where public files lie, if not in the folder `assets` beside the tables.
+    /// The folder of public files, if it is not `assets` beside the tables.
     assets: Option<PathBuf>,
 }
 
@@ -30,33 +30,33 @@ pub struct DataDir {
 pub struct Tables {
     /// Each agency's records, in the order of the roster.
     pub silos: Vec<(String, Dataset)>,
-    /// What was cut or left out of each agency's table.
+    /// Counts of truncated and skipped rows in each agency's table.
     pub skipped: Vec<Skipped>,
-    /// Held-out records that nobody trains on.
+    /// Held-out test records.
     pub test: Dataset,
     /// Public files that the job may name.
     pub assets: Assets,
-    /// Where they were read from.
+    /// The folder from which the tables were read.
     pub data: DataDir,
 }
 
 impl DataDir {
-    /// A folder; nothing is looked at yet.
+    /// Refers to a folder without accessing it.
     pub fn new(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into(), persons: None, assets: None }
     }
 
-    /// The same tables, in which this column says whose a row is.
+    /// Sets the column that identifies each row's person.
     pub fn of_persons(self, persons: Option<String>) -> Self {
         Self { persons, ..self }
     }
 
-    /// The same tables, whose texts are read with public files of another folder, if one is given.
+    /// Sets the folder of public files, such as tokenizers.
     pub fn with_assets(self, assets: Option<&Path>) -> Self {
         Self { assets: assets.map(Path::to_owned), ..self }
     }
 
-    /// The same tables, which are in another place now.
+    /// Sets the root after the tables have been moved.
     pub fn moved(self, root: PathBuf) -> Self {
         Self { root, ..self }
     }
@@ -76,12 +76,12 @@ impl DataDir {
         self.root.join("test.csv")
     }
 
-    /// Test records with a backdoor's trigger and the label that it is for, where a scenario has such an attack.
+    /// Path of the test records with a backdoor's trigger and target label.
     pub fn triggered(&self) -> PathBuf {
         self.root.join("triggered.csv")
     }
 
-    /// Made-up secrets, and others that no table has, where a scenario plants some.
+    /// Path of the table of canaries and reference secrets.
     pub fn canaries(&self) -> PathBuf {
         self.root.join("canaries.csv")
     }
@@ -110,7 +110,7 @@ impl DataDir {
         path.is_file().then(|| load(&path, spec, &self.assets())).transpose()
     }
 
-    /// Reads what is measured of planted secrets.
+    /// Reads the table of canaries and reference secrets.
     ///
     /// # Errors
     /// As [`DataDir::load`].
@@ -118,8 +118,8 @@ impl DataDir {
         load(&self.canaries(), spec, &self.assets())
     }
 
-    /// For each row of an agency's table a number from 0 to 1 that follows from whose it is; `None` where rows were
-    /// not kept together. A row that is nobody's has one of its own.
+    /// Returns, for each row of an agency's table, a number in `[0, 1)` hashed from its person. A row without a person
+    /// gets its own number. Returns `None` if rows were not grouped by person.
     ///
     /// # Errors
     /// If the table cannot be read.
@@ -139,7 +139,7 @@ impl DataDir {
         Ok(Some(places))
     }
 
-    /// Reads every table as the job wants it.
+    /// Reads every table according to `spec`.
     ///
     /// # Errors
     /// If a table is missing or does not fit; the message may quote a cell.
@@ -147,7 +147,7 @@ impl DataDir {
         self.load_beside(None, agencies, spec)
     }
 
-    /// As [`DataDir::load`], for whoever may have read the test table already.
+    /// Like [`DataDir::load`], but reuses the test table if it is already loaded.
     pub fn load_beside(
         &self,
         test: Option<Dataset>,
@@ -172,7 +172,7 @@ impl DataDir {
 }
 
 impl Tables {
-    /// What each agency declares for a job: its units where a text is one, else its records.
+    /// Returns each agency's declared count: its texts if a text is the privacy unit, and otherwise its records.
     pub fn declared(&self, mode: PrivacyMode) -> Vec<u64> {
         let units = |data: &Dataset| match data.texts().filter(|_| mode.is_private()) {
             Some(texts) => texts.len() as u64,
@@ -205,7 +205,7 @@ fn load_with_counts(
     read.map_err(|e| TableFile::plain(path).refused(&e))
 }
 
-/// Says that a table is missing and how its folder must look.
+/// Returns the error for a missing table, which describes the expected folder layout.
 pub fn missing(path: &Path) -> SimulationError {
     SimulationError::Data(format!(
         "{} is missing; the folder needs <agency>/train.csv for each agency and test.csv (for the flights: `cargo xtask \

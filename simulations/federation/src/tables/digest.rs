@@ -1,4 +1,4 @@
-//! Hashes of table files, which identify kept rounds and cached results.
+//! Hashes of table files, which identify saved rounds and cached results.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ pub fn digest_of(paths: impl IntoIterator<Item = PathBuf>) -> Result<String, Sim
     Ok(hex::encode(tributary_secagg::hash("tributary/utility/tables/v1", &digests).0))
 }
 
-/// What a file holds, or what stands for the files of a table that is a folder.
+/// Returns a file's contents or, for a folder of Parquet files, their concatenated hashes.
 pub fn contents(path: &Path) -> Result<Vec<u8>, SimulationError> {
     if path.is_file() {
         return fs::read(path).map_err(SimulationError::io(path));

@@ -1,8 +1,8 @@
-//! Made-up people and their incomes, so that a model can treat women and men unequally with nothing downloaded.
+//! Synthetic income data, for demonstrating a model's bias by sex without downloads.
 //!
-//! Writes the same folder of CSV files that real tables come in. Incomes follow from work, school and sex roughly as in a
-//! census; all agencies have people of one kind. From some of their tables rows can be missing, which neither the rest of
-//! the table nor a model's accuracy there shows. Knows no job.
+//! The output is the same folder of CSV files as for real tables. Income depends on work, education and sex roughly as
+//! in a census, and all agencies share one distribution. Rows can be removed selectively at some agencies, a bias that
+//! neither the remaining rows nor local accuracy reveals. This module is independent of jobs.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -17,18 +17,18 @@ use crate::tables::synthetic::{PerAgency, write_tables};
 
 const HEADER: &str = "age,school,hours,occupation,married,sex,income\n";
 
-/// What to generate. Columns: `age`, `school` (years and degrees, 1 to 24), `hours` a week, `occupation` (a code up to 9999,
-/// the better paid ones first), `married` (`yes` or `no`), `sex` (`female` or `male`) and the label `income` (`high` or
-/// `low`).
+/// The `[synthetic_income]` section of a scenario. Columns: `age`, `school` (years and degrees, 1 to 24), `hours` a
+/// week, `occupation` (a code up to 9999, the better paid ones first), `married` (`yes` or `no`), `sex` (`female` or
+/// `male`) and the label `income` (`high` or `low`).
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SyntheticIncome {
     /// People of each agency.
     pub people: PerAgency,
-    /// Of an agency's women with a high income the share whose rows are missing; of agencies that are not named, none.
+    /// Per agency, the fraction of high-income women whose rows are removed. The default is 0.
     #[serde(default)]
     pub lost: BTreeMap<String, f64>,
-    /// People in the table that measures, of all agencies in equal parts and with nobody missing.
+    /// People in the test table, drawn equally from all agencies with no rows removed.
     #[serde(default = "default_test_people")]
     pub test_people: u32,
     /// Seed of the generator. The same seed gives the same files.
@@ -77,7 +77,7 @@ impl SyntheticIncome {
     }
 }
 
-/// Adds a person's row, unless it is missing. Who the next ones are does not depend on that.
+/// Appends a person's row unless it is removed. Removal does not affect later draws.
 fn person(rng: &mut ChaCha20Rng, lost: f64, table: &mut String) {
     let (is_female, is_married) = (uniform(rng) < 0.48, uniform(rng) < 0.55);
     let mut within = |mean: f64, spread: f64, low: f64, high: f64| {

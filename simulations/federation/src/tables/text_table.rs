@@ -1,6 +1,7 @@
-//! Tables on their way from one file to others: every column as text, a row at a time.
+//! Streams a table row by row with every column as text, for copying into other files.
 //!
-//! Reads what agencies can read, through their own readers, and writes CSV. Knows no job and not what is done to a row.
+//! It reads all formats that agencies can, through the same readers, and writes CSV. It is independent of jobs and of
+//! how rows are used.
 
 use std::collections::HashSet;
 use std::io::BufRead as _;
@@ -19,13 +20,13 @@ pub struct TextTable<'a> {
     file: &'a TableFile,
     table: Mapped<'a>,
     names: Vec<String>,
-    /// Where columns stand that are made of others.
+    /// Indices of the derived columns.
     made: Vec<usize>,
     row: Row,
 }
 
 impl<'a> TextTable<'a> {
-    /// Opens a file, with all of its columns and those that are made of them. Numbers of a job become plain ones.
+    /// Opens a file with all of its own and derived columns. A job's numeric columns are converted to plain numbers.
     pub fn open(file: &'a TableFile) -> Result<Self, SimulationError> {
         let mut table = file.open().map_err(|e| file.refused(&e))?;
         let names = match table.names() {
@@ -61,12 +62,12 @@ impl<'a> TextTable<'a> {
         &self.names
     }
 
-    /// Where a column stands.
+    /// Returns the index of a column.
     pub fn place(&self, column: &str) -> Result<usize, SimulationError> {
         let alike = || self.names.iter().position(|n| column_key(n) == column_key(column));
         let found = self.names.iter().position(|name| name == column).or_else(alike);
         found.ok_or_else(|| {
-            // Whoever looks for it in the file says more than that it is missing.
+            // Selecting the column from the file gives a more helpful error.
             let selected =
                 self.file.open().and_then(|mut table| table.select(&[column.to_owned()]));
             let missing = || DataError::MissingColumn { column: column.to_owned(), nearest: None };
@@ -84,7 +85,7 @@ impl<'a> TextTable<'a> {
         let error = match self.row.defect() {
             None => match self.made.iter().find(|at| self.row.cell(**at).is_bad()) {
                 None => return Ok(Some(&self.row)),
-                // As text it would be a missing cell to whoever reads the copy.
+                // In the copy, the invalid cell would be read as missing.
                 Some(at) if self.row.is_no_date(*at) => {
                     DataError::Date { line, column: self.names[*at].clone() }
                 }
@@ -97,7 +98,8 @@ impl<'a> TextTable<'a> {
     }
 }
 
-/// The columns of JSON lines, in the order in which they first come. What is wrong with a line is said when it is read.
+/// Returns the columns of a JSON lines file in order of first appearance. Malformed lines are reported later, when they
+/// are read.
 fn names_of_lines(file: &TableFile) -> Result<Vec<String>, SimulationError> {
     let lines = file.bytes().map_err(|e| file.refused(&e))?.split(b'\n');
     let (mut names, mut known) = (Vec::new(), HashSet::new());
@@ -115,8 +117,8 @@ fn names_of_lines(file: &TableFile) -> Result<Vec<String>, SimulationError> {
     Ok(names)
 }
 
-/// The cells of a row as text, with the white space around them; as plain numbers where a column's way to write them says
-/// which they are. A list becomes its JSON text.
+/// Returns a row's cells as text, including surrounding white space. Formatted numbers become plain numbers, and a list
+/// becomes its JSON text.
 pub fn cells(row: &Row) -> Vec<Vec<u8>> {
     let mut scratch = Vec::new();
     let cell = |at: usize| match (row.meaning(at), row.cell(at)) {

@@ -12,7 +12,7 @@ pub(super) const LABEL: &str = " label ";
 /// A label that every row gets.
 pub(super) const MADE_UP: &str = "1";
 
-/// What is to be kept of each row besides the model's inputs.
+/// The data to retain for each row, besides the model's inputs.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Extras<'a> {
     /// A column whose texts are kept.
@@ -21,7 +21,7 @@ pub(super) struct Extras<'a> {
     pub(super) numbers: bool,
 }
 
-/// What was recorded while a table was read.
+/// The observations recorded while a table is read.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     /// Rows of the table.
@@ -52,7 +52,7 @@ pub(super) struct NumberRange {
     pub(super) max: f64,
 }
 
-/// A table with a made-up label in every row.
+/// A table with a placeholder label in every row.
 pub(super) struct Labelled<'a> {
     table: Mapped<'a>,
     exposure: Option<&'a str>,

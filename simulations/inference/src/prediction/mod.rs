@@ -1,7 +1,7 @@
-//! Predictions of a released model for the rows of a table, and its inputs.
+//! Computes a released model's predictions, or its inputs, for the rows of a table.
 //!
-//! Rows are read and predicted by the code that measures a run. But no limit of records per person applies, and no row
-//! needs a label. Knows a model's file and no federation.
+//! The code is the same as for evaluating a run, except that rows need no label and there is no limit per person. This
+//! module reads the model's file and runs no federation.
 
 mod booster;
 mod labelled;
@@ -31,7 +31,7 @@ use tributary_federation::trainers::{self, TrainerKind};
 use tributary_results::finish::MODEL;
 use tributary_results::results_folder;
 
-/// What is predicted, and by what.
+/// The options of `simulate predict`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
     /// CSV, JSON lines or Parquet with the columns of the model's features. It needs no label.
@@ -40,10 +40,10 @@ pub struct Options {
     /// The released model: model.safetensors, or the folder with it.
     #[arg(long, value_name = "FILE|DIR")]
     pub model: PathBuf,
-    /// The file to write or replace: an array for NumPy if its name ends in .npy, else CSV.
+    /// The file to write or replace: a NumPy array if its name ends in .npy, otherwise CSV.
     #[arg(long, value_name = "FILE")]
     pub out: PathBuf,
-    /// A column of the table to write before each line's predictions, such as the one that says whom a row is about.
+    /// A column to copy before each row's predictions, such as an identifier.
     #[arg(long, value_name = "COLUMN")]
     pub id: Option<String>,
     /// Write the model's inputs instead of predictions: numbers clamped, transformed, scaled and standardised, and a 0 or
@@ -58,12 +58,12 @@ pub struct Options {
     /// the model].
     #[arg(long, value_name = "DIR")]
     pub assets: Option<PathBuf>,
-    /// What the table does not show of its own format.
+    /// Format settings that cannot be detected from the table.
     #[command(flatten)]
     pub format: TableFormat,
 }
 
-/// Does it. Returns warnings about the table, in a line each.
+/// Writes the predictions, and returns warnings about the table.
 ///
 /// # Errors
 /// A file that is no released model or predicts nothing, a table without its columns, or a missing trainer.
@@ -72,7 +72,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     let check = format.check();
     check.map_err(|problem| SimulationError::Settings(problem.replacen("tables.", "--", 1)))?;
     if id.is_some() && is_array(out) {
-        let problem = "--id: an array has no place for it: write CSV, or keep the table's order";
+        let problem = "--id: an array cannot hold identifiers: write CSV, or keep the table's order";
         return Err(SimulationError::Settings(problem.to_owned()));
     }
     let path = if path.is_dir() { path.join(MODEL) } else { path.clone() };
@@ -91,10 +91,10 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
         other => refuse(other.to_string()),
     })?;
     if model.data.is_language_model() {
-        return Err(refuse("is a language model: there is no label that it predicts".to_owned()));
+        return Err(refuse("is a language model: it predicts no label".to_owned()));
     }
     if !inputs && model.data.learns_numbers() {
-        let problem = "has learned numbers and no label: let its network answer in Python, with `tributary.load`";
+        let problem = "predicts numbers and has no label: run its network in Python, with `tributary.load`";
         return Err(refuse(problem.to_owned()));
     }
     if !inputs && !model.personal.is_empty() && model.agency.is_none() {
@@ -128,7 +128,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
         let sizes = (&model.model, &model.data);
         let mut trainer = trainers::make(trainer, sizes, &assets)?;
         let mut values = predict(trainer.as_mut(), &parameters, &data, &rows, norm)?;
-        // Numbers and counts are learned in units of their own.
+        // Convert numbers and counts from the training scale to the label's units.
         if let Some(scale) = LabelScale::of(&model.data, norm) {
             let answers = in_units(&scale, &values, Some(&seen.exposures));
             values = answers.into_iter().map(|value| value as f32).collect();
@@ -146,7 +146,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
 fn check_not_read(out: &Path, option: &str, read: [&Path; 2]) -> Result<(), SimulationError> {
     let place = out.canonicalize().ok();
     if place.is_some() && read.iter().any(|path| path.canonicalize().ok() == place) {
-        let problem = format!("is read here: name another file in {option}");
+        let problem = format!("is an input of this command: name another file in {option}");
         return Err(SimulationError::Results { path: out.to_owned(), problem });
     }
     Ok(())
@@ -166,7 +166,7 @@ fn with_gaps(values: Vec<f32>, width: usize, gaps: &[usize]) -> Vec<f32> {
     all
 }
 
-/// The model's data without the features that it predicts.
+/// Returns the model's data specification without the features that it predicts.
 fn what_is_read(model: &ModelDescription) -> DataSpec {
     let uses = model.data.used_by(&model.model).into_iter().filter(|part| !part.is_learned);
     let features = uses.map(|part| {
@@ -204,12 +204,12 @@ fn names_of_answers(label: &LabelSpec) -> Vec<String> {
     }
 }
 
-/// Whether a file of this name is an array for NumPy.
+/// Whether the path names a NumPy `.npy` file.
 fn is_array(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "npy")
 }
 
-/// Writes rows of so many values as there are names; into CSV behind the text that a column has for each.
+/// Writes rows of `names.len()` values as NumPy or CSV. In CSV, each row starts with its identifier, if given.
 fn write(
     path: &Path,
     ids: Option<(&String, &[Vec<u8>])>,

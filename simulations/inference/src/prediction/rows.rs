@@ -1,4 +1,4 @@
-//! Reads the table that a model is to predict: its rows need no label, and it is written like those of the model's run.
+//! Reads a table for prediction. Its rows need no label, and its format defaults to that of the model's run.
 
 use std::path::Path;
 
@@ -11,13 +11,14 @@ use tributary_results::summary::{self, Summary};
 
 use super::labelled::{Extras, LABEL, Labelled, MADE_UP, Seen};
 
-/// What was read of a table.
+/// The parsed dataset, with the observations made while reading it.
 pub(super) struct Rows {
     pub(super) data: Dataset,
     pub(super) seen: Seen,
 }
 
-/// How the tables of the run were written whose model lies in a folder. Those in `data` the run has written itself.
+/// Returns the table format of the run in `folder`. Tables in its `data` folder were written by the run, and have the
+/// default format.
 pub(super) fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
     let place = |path: &Path| path.canonicalize().ok();
     let both = place(table).zip(place(&folder.join("data")));
@@ -36,7 +37,7 @@ pub(super) fn load_any(
     let mut found = load(table, first, spec, assets);
     for format in others.iter().filter(|format| *format != first) {
         let Err(SimulationError::Data(problem)) = &found else { break };
-        // What asks for a setting is no news if there was one and it did not help.
+        // If the error only asks for a setting that the next format supplies, report the next format's error.
         let asks = ["[tables]", "tables.columns"].iter().any(|part| problem.contains(part));
         let next = load(table, format, spec, assets);
         if asks || next.is_ok() {

@@ -9,7 +9,7 @@ use tributary_results::summary::{self, Summary};
 
 use super::*;
 
-/// Somebody with three rows, of which a job uses two.
+/// A table in which one person has three rows, although the job allows two.
 const ROWS: &str =
     "who,age,town,p0,p1\nada,31,Rome,0,4\nada,,Bern,1,9\nada,250,Oslo,,2\nbob,0,,4,3\n";
 
@@ -40,7 +40,7 @@ fn predicted(
     predicted_by(TableFormat::default(), model, (name, table.as_bytes()), (out, inputs))
 }
 
-/// The same of a table in this format.
+/// Like `predicted`, for a table in the given format.
 fn predicted_by(
     format: TableFormat,
     model: &ModelDescription,
@@ -50,7 +50,7 @@ fn predicted_by(
     predicted_in(tempfile::tempdir().unwrap().path(), format, model, (name, table), (out, inputs))
 }
 
-/// The same in a results folder.
+/// Like `predicted`, in a results folder.
 fn predicted_in(
     folder: &Path,
     format: TableFormat,
@@ -85,7 +85,7 @@ fn no_file_that_is_read_is_replaced() {
     for out in ["rows.csv", MODEL] {
         let error = predicted(&described(), ("rows.csv", ROWS), (out, false)).unwrap_err();
         let error = error.to_string();
-        assert!(error.contains(&format!("{out}: is read here")), "{error}");
+        assert!(error.contains(&format!("{out}: is an input of this command")), "{error}");
     }
 }
 
@@ -163,7 +163,7 @@ fn what_a_table_does_not_show_of_its_format_is_an_option() {
         (b"age town p0 p1\n1.204 Bonn 0 4\n", "with --delimiter \" \"", "delimiter = \" \""),
         (
             b"age,town,p0,p1\n\"1,204\",Bonn,0,4\n",
-            "say --decimal \".\" or \",\"",
+            "use --decimal \".\" or \",\"",
             "decimal = \",\"",
         ),
         (b"age,town,p0,p1\n1.5,Bonn,0,4\n\"7,1\",Bonn,0,4\n", "with --decimal \",\"", ""),
@@ -198,11 +198,11 @@ fn a_table_is_read_as_the_run_has_read_its_own() {
     );
     let raw = b"born;seen;town;p0;p1\n1.2.1990;1.3.2021;K\xf6ln;0;4\n-99;1.3.2021;Bern;1;2\n";
     assert_eq!(inputs("rows.csv", raw, ""), expected);
-    // Somebody has made the ages, and saved them in UTF-8.
+    // The user has already computed the ages and saved the file as UTF-8.
     let made = "age,town,p0,p1\n31,Köln,0,4\n-99,Bern,1,2\n".as_bytes();
     assert_eq!(inputs("rows.csv", made, ""), expected);
     assert_ne!(inputs("rows.csv", made, "missing = [\"unknown\"]"), expected);
-    // What the run itself has written is not converted twice.
+    // Tables that the run itself wrote are not converted again.
     run("columns.age.scale = 2.0");
     assert_eq!(inputs("data/test.csv", usual, ""), expected);
     let halved = "age,town,p0,p1\n15.5,Köln,0,4\n,Bern,1,2\n".as_bytes();
@@ -234,7 +234,7 @@ fn each_line_may_say_whom_it_is_about() {
         .collect();
     assert_eq!(std::fs::read_to_string(dir.path().join("b.csv")).unwrap(), expected);
     for (out, id, expected) in
-        [("c.npy", "who", "an array has no place"), ("c.csv", "name", "no column \"name\"")]
+        [("c.npy", "who", "an array cannot hold identifiers"), ("c.csv", "name", "no column \"name\"")]
     {
         let error = run(&options(out, id), TrainerKind::Reference).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
@@ -248,7 +248,7 @@ fn what_cannot_be_predicted_is_refused_with_a_reason() {
         predicted(model, ("rows.csv", table), ("said.csv", false)).unwrap_err().to_string()
     };
     let missing = refused(&described(), "age,towns,p0,p1\n1,Rome,1,1\n");
-    assert!(missing.contains("no column \"town\"; is \"towns\" meant?"), "{missing}");
+    assert!(missing.contains("no column \"town\"; did you mean \"towns\"?"), "{missing}");
     let cell = refused(&described(), "age,town,p0,p1\n1,Rome,1,1\nold,Rome,1,1\n");
     assert!(cell.contains("rows.csv: line 3") && cell.contains("\"age\""), "{cell}");
     let personal = vec!["layers.1.weight".to_owned(), "layers.1.bias".to_owned()];
@@ -274,7 +274,7 @@ fn numbers_that_a_model_has_learned_need_not_be_there() {
     assert_eq!(names, ["age", "town=Bern", "town=Rome", "p0"]);
     assert_eq!(values[1..], [0.0, 1.0, 0.75]);
     let refused = predicted(&model, table, ("said.csv", false)).unwrap_err().to_string();
-    assert!(refused.contains("has learned numbers and no label"), "{refused}");
+    assert!(refused.contains("predicts numbers and has no label"), "{refused}");
 }
 
 /// The predictions for a table, and the warnings.

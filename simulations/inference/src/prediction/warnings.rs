@@ -14,8 +14,8 @@ pub(super) fn about_inputs(spec: &DataSpec, data: &Dataset, seen: &Seen) -> Vec<
     let mut warnings = Vec::new();
     if let Some((rows, line)) = seen.empty {
         warnings.push(format!(
-            "the model's columns are empty in {rows} of the rows, the first at line {line}: each has a prediction; take \
-             them out if they are notes below the table"
+            "the model's columns are empty in {rows} of the rows, the first at line {line}: each has a prediction; \
+             remove them if they are notes below the table"
         ));
     }
     if let Some(first) = seen.without_text.first() {
@@ -63,7 +63,7 @@ pub(super) fn about_exposure(spec: &DataSpec, seen: &Seen) -> Option<String> {
         0 => format!("the table has no column {column:?}, or no value in it"),
         given => format!("column {column:?} is empty in {} of the rows", seen.rows - given),
     };
-    Some(format!("{problem}: predicted is the count for an exposure of 1"))
+    Some(format!("{problem}: the count is predicted for an exposure of 1"))
 }
 
 fn absent(column: &str) -> String {

@@ -1,8 +1,8 @@
-//! Measures the learning curve of a model with a base while agencies still train it: cores wait at the end of every round,
-//! and all the time where there are more of them than agencies.
+//! Evaluates the learning curve of a fine-tuned model in the background during training. It uses cores that are idle at
+//! the end of each round, or throughout if there are more cores than agencies.
 //!
-//! Nothing is believed for that. A figure is filed under the hash of its parameters, and counts only if the replay of the
-//! evidence comes to the same ones; what is missing is measured then, and what has failed here fails there in words.
+//! This adds no trust. Each result is cached under the hash of its parameters, and is used only if replaying the
+//! evidence gives the same parameters. The replay computes missing results and reports any errors.
 
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread::JoinHandle;
@@ -14,23 +14,23 @@ use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
 use super::curve::Points;
 use super::tester::{Tester, has_base};
 
-/// Most states that wait, and most parameters of them all; further ones are left to the replay.
+/// Maximum number of queued states, and of their parameters in total. Further states are left to the replay.
 const WAITING: (u64, u64) = (32, 1 << 25);
 
-/// A thread that measures the states which it is shown.
+/// A thread that evaluates submitted states.
 pub struct Ahead {
     points: Points,
-    /// Rounds before the state that was shown last.
+    /// Completed rounds of the last submitted state.
     shown: Option<u32>,
     states: SyncSender<(u32, Vec<f32>, Normalisation)>,
-    /// The round of the state that is measured, and records of how many that are through.
+    /// The round under evaluation, with the completed and total record counts.
     progress: Receiver<(u32, usize, usize)>,
     thread: JoinHandle<(Dataset, Option<Tester>)>,
 }
 
 impl Ahead {
-    /// For a job whose model has a base; others are measured in a moment. Not on a CUDA device, which may have no room
-    /// for the base once more.
+    /// Starts the thread if the job has a base model; other models are quick to evaluate. Returns `None` on a CUDA
+    /// device, which may lack memory for a second copy of the base.
     pub fn begin(kind: TrainerKind, job: &JobSpec, tables: (Dataset, Assets)) -> Option<Self> {
         (has_base(&job.model) && !trainers::on_device())
             .then(|| Self::of_any(kind, job, tables))
@@ -46,7 +46,7 @@ impl Ahead {
             let Ok(mut tester) = Tester::new(kind, &own, &assets) else { return (test, None) };
             for (round, parameters, norm) in waiting {
                 let told = |records| tell.send((round, records, test.len())).is_ok();
-                // Nobody listens once the run has failed.
+                // The receiver is dropped if the run fails.
                 if !told(0)
                     || tester.measure(&test, (&parameters, &norm), &mut |n| _ = told(n)).is_err()
                 {
@@ -59,9 +59,9 @@ impl Ahead {
         Some(Self { points: Points::of(&job.model), shown: None, states, progress, thread })
     }
 
-    /// A state of the run, which may have been shown before.
+    /// Submits a state of the run. Repeated states are ignored.
     pub fn show(&mut self, plan: &Plan, state: &ModelState) {
-        // Progress counts from the end of training on.
+        // Progress is reported only after training ends.
         self.progress.try_iter().for_each(drop);
         let round = state.completed;
         if self.shown.replace(round) != Some(round) && self.points.has(plan, round) {
@@ -73,8 +73,8 @@ impl Ahead {
         }
     }
 
-    /// Waits for what is left, with all cores; the test table, and the tester with its figures and with what the base has
-    /// made of the records.
+    /// Finishes the queued evaluations on all cores. Returns the test table, and the tester with its cached results and
+    /// base model outputs.
     pub(super) fn end(self, progress: &mut dyn FnMut(&str)) -> Option<(Dataset, Option<Tester>)> {
         drop(self.states);
         trainers::with_all_cores(|| {

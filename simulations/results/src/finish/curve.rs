@@ -1,21 +1,21 @@
-//! Which states of a run are points of its learning curve.
+//! Selects the states of a run that are evaluated for its learning curve.
 
 use tributary_job::Plan;
 use tributary_job::family::Encoder;
 use tributary_job::spec::ModelSpec;
 
-/// Points of the learning curve, about.
+/// Approximate number of points on the learning curve.
 const POINTS: u32 = 25;
-/// Training rounds that are measured besides: most is learned early.
+/// Early training rounds that are also evaluated, because most learning happens there.
 const EARLY: [u32; 5] = [1, 2, 3, 5, 8];
-/// Points on a pretrained model, whose every measurement costs as much as rounds of training: where it writes, and where it
-/// tells labels.
+/// Points for a pretrained model, for text generation and for classification. Each evaluation costs as much as several
+/// training rounds.
 const FEW_POINTS: [u32; 2] = [4, 10];
 
-/// How often a model is measured.
+/// The evaluation schedule of a learning curve.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Points {
-    /// Their number, where measuring takes long.
+    /// The reduced number of points, if evaluation is slow.
     few: Option<u32>,
 }
 
@@ -32,15 +32,15 @@ impl Points {
         Self { few }
     }
 
-    /// Whether the state after so many rounds is one.
+    /// Returns whether the state after `completed` rounds is a point of the curve.
     pub(super) fn has(self, plan: &Plan, completed: u32) -> bool {
         let kind = |round| plan.operation(round).map(|planned| planned.operation);
         let is_new = match completed.checked_sub(1) {
-            // Of tensors that stay at the agencies only the last are known.
+            // Personalised tensors are available only for the final state.
             _ if plan.personal.is_some() => false,
             // Where nothing comes before training the first state can be measured.
             None => kind(0).is_some_and(|kind| kind.trains()),
-            // Measuring a model leaves it as it was.
+            // Evaluation rounds do not change the model.
             Some(before) => {
                 !kind(before).is_some_and(|kind| kind.measures() || kind.compares_groups())
             }

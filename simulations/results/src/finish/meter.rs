@@ -1,4 +1,4 @@
-//! Measures the states of a replay on the test table: the learning curve, the released model, and what matters to it.
+//! Evaluates a replay's states on the test table: the learning curve, the released model, and its feature effects.
 
 use tributary_analysis::effects::{self, Effects};
 use tributary_analysis::{calibration, personal};
@@ -17,7 +17,7 @@ use super::tester::Tester;
 use super::{Finish, accuracy, auc, defined, explained};
 use crate::summary::CurvePoint;
 
-/// Measures states as they come by.
+/// Evaluates states as they are replayed.
 pub(super) struct Meter<'a> {
     pub(super) tester: Tester,
     pub(super) curve: Vec<CurvePoint>,
@@ -27,12 +27,12 @@ pub(super) struct Meter<'a> {
 }
 
 impl<'a> Meter<'a> {
-    /// `tester` has seen no other table than `test`.
+    /// Creates an evaluator. `tester` must not have cached results for any table but `test`.
     pub(super) fn new(tester: Tester, job: &'a JobSpec, test: &'a Dataset) -> Self {
         Self { tester, curve: Vec::new(), test, data: &job.data, points: Points::of(&job.model) }
     }
 
-    /// Measures the state if it is a point of the curve; `done` hears how many records are through.
+    /// Evaluates the state if it is a point of the curve. `done` receives the number of evaluated records.
     pub(super) fn visit(
         &mut self,
         plan: &Plan,
@@ -53,11 +53,11 @@ impl<'a> Meter<'a> {
         done: &mut dyn FnMut(usize),
     ) -> Result<Evaluation, SimulationError> {
         let model = (&state.parameters[..], &state.normalisation);
-        // Agencies have ended.
+        // Training has ended, so all cores are free.
         trainers::with_all_cores(|| self.tester.measure(self.test, model, done))
     }
 
-    /// A point of the learning curve.
+    /// Appends a point to the learning curve.
     fn note(&mut self, round: u32, measured: &Evaluation) -> Result<(), SimulationError> {
         self.curve.push(CurvePoint {
             round,
@@ -72,7 +72,7 @@ impl<'a> Meter<'a> {
         Ok(())
     }
 
-    /// The mean over the agencies' models, each with the tensors that it keeps for itself.
+    /// Returns the mean evaluation of the agencies' personalised models.
     pub(super) fn measure_agencies(
         &mut self,
         run: &RunDir,
@@ -90,8 +90,8 @@ impl<'a> Meter<'a> {
         Ok(mean)
     }
 
-    /// The share of these records that get their label, which is that of a backdoor; the mean over the agencies'
-    /// models, where each has its own.
+    /// Returns the fraction of triggered records that are predicted as the backdoor's target, averaged over
+    /// personalised models if there are any.
     pub(super) fn backdoor(
         &mut self,
         run: &RunDir,
@@ -125,7 +125,7 @@ impl<'a> Meter<'a> {
         Ok(calibration::measure(replayed.job.spec(), (self.test, norm), &predictions, evaluation))
     }
 
-    /// What matters to the released model; to the agencies' models together, where each has its own.
+    /// Measures the feature effects of the released model, or their average over personalised models.
     pub(super) fn effects(
         &mut self,
         task: &Finish<'_>,

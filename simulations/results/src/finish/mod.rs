@@ -1,6 +1,6 @@
-//! From evidence to results: verify, measure, compare, state, and write it all down.
+//! Turns evidence into results: verifies it, evaluates the model, trains baselines, and writes the result files.
 //!
-//! Works the same on what real processes left and on what a simulation left.
+//! Real and simulated runs are treated alike.
 
 mod ahead;
 mod curve;
@@ -47,12 +47,12 @@ pub const MODEL: &str = "model.safetensors";
 pub const FILES: [&str; 7] =
     [MODEL, card::FILE, MARKDOWN, statement::FILE, RECORD, summary::FILE, report::FILE];
 
-/// What to finish.
+/// The inputs for producing a run's results.
 #[derive(Debug)]
 pub struct Finish<'a> {
     /// The evidence.
     pub run: &'a RunDir,
-    /// The job that the evidence must be of.
+    /// The job that the evidence must belong to.
     pub job: &'a JobSpec,
     /// Where the job was read from, for messages.
     pub job_path: &'a Path,
@@ -60,15 +60,15 @@ pub struct Finish<'a> {
     pub data: &'a DataDir,
     /// Results folder.
     pub out: &'a Path,
-    /// Who predicts and trains the baselines.
+    /// The kind of trainer for predictions and baselines.
     pub trainer: TrainerKind,
-    /// Seconds by phase of what came before.
+    /// Seconds spent in each earlier phase.
     pub timings: BTreeMap<String, f64>,
-    /// Wall-clock milliseconds of the rounds of a simulation, whose record has virtual ones; absent
+    /// Wall-clock milliseconds of the rounds of a simulation, whose job log has virtual ones; absent
     /// for a run of real processes.
     pub round_millis: Option<Vec<f64>>,
-    /// Whether the same model is also trained without privacy on all records in one place, and by each agency alone. With
-    /// many records this takes longer than the federation.
+    /// Whether to train the pooled and single-agency baselines without privacy. With many records this takes longer
+    /// than the federation.
     pub compares: bool,
     /// Whether boosted trees are trained in a federation of their own, too.
     pub with_trees: bool,
@@ -76,7 +76,7 @@ pub struct Finish<'a> {
     pub scenario: Option<&'a Scenario>,
 }
 
-/// Reads `{"phase": seconds}`; a `total` in it is left out, it is computed again.
+/// Reads `{"phase": seconds}`. Any `total` is dropped, because it is recomputed.
 ///
 /// # Errors
 /// If the file is missing or of another shape.
@@ -130,10 +130,10 @@ fn finish_with(
     let agencies = if task.compares || task.with_trees { &task.job.agencies[..] } else { &[] };
     let tables = task.data.load_beside(test, agencies, &task.job.data)?;
     let (summary, trees) = std::thread::scope(|scope| {
-        // While the record is verified all cores but one have nothing to do.
+        // Verifying the job log uses only one core, so train the trees meanwhile.
         let trees = task.with_trees.then(|| scope.spawn(|| tree_comparison::train(task, &tables)));
         let summary = conclude(task, (&tables, tester.flatten()), hashes, progress);
-        let stopped = |_| Err(SimulationError::Trainer("the boosted trees broke off".into()));
+        let stopped = |_| Err(SimulationError::Trainer("training the boosted trees stopped unexpectedly".into()));
         (summary, trees.map(|trees| trees.join().unwrap_or_else(stopped)))
     });
     let mut summary = summary?;
@@ -146,14 +146,14 @@ fn finish_with(
     Ok(summary)
 }
 
-/// Everything but the summary's own file, the report and [`Finish::with_trees`].
+/// Produces all results except the summary file, the report and [`Finish::with_trees`].
 fn conclude(
     task: &Finish<'_>,
     (tables, tester): (&Tables, Option<Tester>),
     hashes: StateHashes,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
-    let what = "verifying the record and replaying every round";
+    let what = "verifying the job log and replaying every round";
     progress(what);
     let tester = tester.map_or_else(|| Tester::new(task.trainer, task.job, &tables.assets), Ok)?;
     let (mut meter, records) = (Meter::new(tester, task.job, &tables.test), tables.test.len());
@@ -167,7 +167,7 @@ fn conclude(
     if replayed.job.spec() != task.job {
         return Err(SimulationError::Job {
             path: task.job_path.to_owned(),
-            problem: format!("the run in {} is of another job", task.run.root().display()),
+            problem: format!("the run in {} belongs to another job", task.run.root().display()),
         });
     }
     let last = match &replayed.job.plan().personal {
@@ -182,14 +182,14 @@ fn conclude(
         triggered.map(|triggered| meter.backdoor(task.run, &replayed, &triggered)).transpose()?;
     let canaries = match task.scenario.and_then(|scenario| scenario.canaries.as_ref()) {
         Some(canaries) => {
-            progress("measuring what the model knows of made-up secrets");
+            progress("measuring the exposure of the canaries");
             let (trainer, known) = (meter.tester.trainer.as_mut(), (task.data, &task.job.data));
             let first = replayed.job.plan().layout.initial_parameters(task.job.training.seed);
             canaries.measure(trainer, [&first, replayed.state.released()], known)?
         }
         None => Vec::new(),
     };
-    progress("measuring what matters to the model");
+    progress("measuring feature importance");
     let effects = meter.effects(task, &replayed)?;
     let baselines = match task.compares {
         true => compare(task, tables, progress)?,
@@ -207,23 +207,23 @@ fn conclude(
     Ok(summary)
 }
 
-/// The comparisons without privacy, told of as they come.
+/// Trains the baselines and reports their progress.
 fn compare(
     task: &Finish<'_>,
     tables: &Tables,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Baselines, SimulationError> {
     let (said, heard) = mpsc::channel();
-    let what = "training the comparisons without privacy";
+    let what = "training the baselines without privacy";
     progress(what);
     std::thread::scope(|scope| {
         let compared = scope.spawn(move || {
-            // Whoever listens does so to the end.
+            // The receiver outlives this thread, so sending cannot fail.
             let done = |done: usize, of: usize| _ = said.send((done, of));
             baselines::run(task.job, tables, task.trainer, &done)
         });
         heard.iter().for_each(|(done, of)| progress(&format!("{what}: {done} of {of} models")));
-        let stopped = |_| Err(SimulationError::Trainer("the comparisons broke off".into()));
+        let stopped = |_| Err(SimulationError::Trainer("training the baselines stopped unexpectedly".into()));
         compared.join().unwrap_or_else(stopped)
     })
 }
@@ -234,7 +234,7 @@ fn auc(data: &DataSpec, measured: &Evaluation) -> Result<Option<f64>, Simulation
     if is_binary { defined("AUC", measured.auc).map(Some) } else { Ok(None) }
 }
 
-/// The accuracy that a model must have, unless it answers with numbers.
+/// Returns the accuracy, which must be defined unless the model predicts numbers.
 fn accuracy(data: &DataSpec, measured: &Evaluation) -> Result<Option<f64>, SimulationError> {
     if data.answers_are_numbers() {
         Ok(None)
@@ -243,12 +243,12 @@ fn accuracy(data: &DataSpec, measured: &Evaluation) -> Result<Option<f64>, Simul
     }
 }
 
-/// What a model explains whose label is a number or a count.
+/// Returns R squared for a numeric label, or the explained deviance for a count.
 fn explained(measured: &Evaluation) -> Result<f64, SimulationError> {
     let explained = measured.errors.and_then(|errors| errors.explained);
     explained.filter(|v| v.is_finite()).ok_or_else(|| {
-        let problem = "what the model explains on test.csv is not defined: the table needs records with different labels, \
-                       and the model finite parameters";
+        let problem = "the explained variance or deviance on test.csv is not defined: the table needs records with different \
+         labels, and the model finite parameters";
         SimulationError::Data(problem.to_owned())
     })
 }

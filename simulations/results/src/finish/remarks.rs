@@ -73,7 +73,7 @@ fn calibration_advice(spec: &JobSpec, found: &Calibration) -> Option<String> {
     })
 }
 
-/// What to try where the model was still improving at the end.
+/// Returns advice if the model was still improving at the end.
 fn still_learning(
     spec: &JobSpec,
     summary: &Summary,
@@ -100,7 +100,8 @@ fn still_learning(
     ))
 }
 
-/// The defaults where the job has less than they; otherwise both ways to learn more, the one that costs no time first.
+/// Recommends the defaults if the job trains less than they do. Otherwise recommends a higher learning rate, which
+/// costs no time, or more rounds.
 fn training_advice(training: &TrainingSpec, defaults: Option<&TrainingSpec>) -> String {
     let TrainingSpec { rounds, learning_rate, .. } = *training;
     match defaults {

@@ -1,15 +1,15 @@
-//! The job of a run by the file that was submitted: `aggregator job submit` can change a few things on the way, and chooses
-//! what the file leaves open.
+//! Reconstructs a run's job from its job file. `aggregator job submit` may override some settings, and chooses those
+//! that the file leaves unset.
 
 use tributary_job::{Job, JobSpec};
 
 use tributary_federation::evidence::RunDir;
 
-/// The job of a file, with the study, the rounds and the number of agencies that `job submit` was told besides. These are
-/// in the evidence, and nothing of a file that says something else.
+/// Returns the file's job with the overrides of `job submit` (study, rounds and number of agencies) taken from the
+/// evidence. Other settings of the file are unchanged.
 #[must_use]
 pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
-    // What is wrong with the evidence is said when it is verified.
+    // Verification reports invalid evidence later.
     let manifest = run.read_manifest().ok();
     let job = manifest.and_then(|text| Job::from_canonical(text.trim_end()).ok());
     let Some(job) = job else { return file };

@@ -23,8 +23,8 @@ use crate::summary::{
     Summary,
 };
 
-/// The summary of a verified run; `finish` and `total` are still missing from its seconds, and so are how well
-/// a backdoor works and what matters to the model.
+/// Builds the summary of a verified run. The caller adds the `finish` and `total` timings, the backdoor success rate
+/// and the feature effects.
 pub(super) fn summarise(
     task: &Finish<'_>,
     replayed: &Replay,
@@ -95,7 +95,7 @@ pub(super) fn summarise(
         silo_models: alone.collect(),
         backdoor_success: None,
         canaries: Vec::new(),
-        // Nats are bits over ln 2.
+        // Bits are nats divided by ln 2.
         bits_per_token: data.is_language_model().then(|| losses(last, others, LN_2)).transpose()?,
         squared_error: data.learns_numbers().then(|| losses(last, others, 1.0)).transpose()?,
         amounts: data.label.is_number().then(|| amounts(data, last, others)).transpose()?,
@@ -136,7 +136,7 @@ pub(super) fn summarise(
     Ok(Summary { remarks: remarks(replayed, &summary, defaults.as_ref()), ..summary })
 }
 
-/// What was trained on the same records, by what models are compared by.
+/// Returns the primary metric of each baseline that was trained on the same records.
 fn models(all: &Compared) -> Option<Models> {
     let quality = |model: &Trained| {
         Some((model.name.to_owned(), tree_comparison::quality(model.measured.first()?)?))
@@ -145,7 +145,7 @@ fn models(all: &Compared) -> Option<Models> {
     Some(Models { best, tried: all.iter().filter_map(quality).collect() })
 }
 
-/// What the evaluation of the released parameters says about the agencies' held-out records.
+/// Returns the released model's metrics on the agencies' held-out records.
 fn quality(replayed: &Replay) -> Option<Quality> {
     let chosen = replayed.job.plan().choice(&replayed.state).evaluation?;
     let (round, sum) = replayed.sums().nth(chosen as usize)?;
@@ -155,7 +155,7 @@ fn quality(replayed: &Replay) -> Option<Quality> {
     replayed.job.quality(sum, survivors)
 }
 
-/// How the released parameters were chosen; absent unless the job evaluates on the way.
+/// How the released parameters were chosen; absent unless the job evaluates during training.
 fn released(replayed: &Replay) -> Option<Released> {
     let rules = replayed.job.plan().rules?;
     let choice = replayed.job.plan().choice(&replayed.state);
@@ -168,10 +168,10 @@ fn released(replayed: &Replay) -> Option<Released> {
     })
 }
 
-/// The models that count without a federation: pooled, and of each agency.
+/// The best baselines: the pooled one and each agency's.
 type Others<'a> = (Option<Evaluation>, &'a [(String, Evaluation)]);
 
-/// How far off all models are whose label is a number or a count.
+/// Returns the error metrics of all models, for a numeric or count label.
 fn amounts(
     data: &DataSpec,
     last: &Evaluation,
@@ -186,12 +186,12 @@ fn amounts(
     })
 }
 
-/// The losses of all models, in such a unit.
+/// Returns the losses of all models, divided by `unit`.
 fn losses(last: &Evaluation, others: Others<'_>, unit: f64) -> Result<Losses, SimulationError> {
     of_all(last, others, |e| Ok(defined("loss", e.log_loss)? / unit))
 }
 
-/// A figure of all models.
+/// Computes a metric for the federated model and all baselines.
 fn of_all(
     last: &Evaluation,
     others: Others<'_>,
@@ -201,7 +201,7 @@ fn of_all(
     Ok(Losses { federated: of(last)?, pooled, silos })
 }
 
-/// A figure of the pooled model and of each agency's, where they have it.
+/// Computes a metric for the pooled and single-agency baselines, where it is defined.
 fn of_others(
     (pooled, silos): Others<'_>,
     of: impl Fn(&Evaluation) -> Result<Option<f64>, SimulationError>,
@@ -213,7 +213,7 @@ fn of_others(
     Ok((pooled.as_ref().map_or(Ok(None), of)?, each))
 }
 
-/// Training rounds of the record: number of survivors and bytes up.
+/// Returns the survivor count and uploaded bytes of each training round.
 fn training_rounds(replayed: &Replay) -> impl Iterator<Item = (usize, u64)> {
     let plan = replayed.job.plan();
     let rounds = replayed.record.rounds.iter().map(|r| &r.entry);

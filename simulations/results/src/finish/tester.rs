@@ -1,6 +1,6 @@
-//! A trainer that measures models on one test table, each of them once.
+//! Evaluates models on one test table, and caches the results.
 //!
-//! Knows parameters and records; no rounds and no evidence.
+//! This module is independent of rounds and evidence.
 
 use tributary_data::language::masking::fingerprint;
 use tributary_data::{Assets, Dataset};
@@ -16,7 +16,7 @@ use tributary_federation::parallel::cores;
 use tributary_federation::tables::data::all_rows;
 use tributary_federation::trainers::{self, TrainerKind};
 
-/// Parameters, and how they read numbers.
+/// A model's parameters and input normalisation.
 pub(super) type Model<'a> = (&'a [f32], &'a Normalisation);
 
 /// Measures models of one job.
@@ -24,11 +24,12 @@ pub(super) struct Tester {
     pub(super) trainer: Box<dyn Trainer>,
     /// Records of one call of the trainer.
     part: usize,
-    /// What was measured, by the hash of the parameters.
+    /// Cached evaluations, by parameter hash and normalisation.
     known: Vec<([u8; 32], Normalisation, Evaluation)>,
 }
 
-/// Whether a model stands on a pretrained one, so that a record takes long and what is trained is small.
+/// Returns whether a model builds on a pretrained base, so that records are slow to process and few parameters are
+/// trained.
 pub(super) fn has_base(model: &ModelSpec) -> bool {
     matches!(
         model,
@@ -46,12 +47,14 @@ impl Tester {
         assets: &Assets,
     ) -> Result<Self, SimulationError> {
         let trainer = trainers::make_alone(kind, (&job.model, &job.data), assets)?;
-        // Something for every core, and little enough to show progress and to let agencies have the trainer program again.
+        // Large enough to use every core, and small enough to report progress and to free the trainer process for
+        // agencies.
         let part = if has_base(&job.model) { WINDOWS_AT_ONCE * cores().get() } else { CHUNK };
         Ok(Self { trainer, part, known: Vec::new() })
     }
 
-    /// On the test table, which is the same at every call; `done` hears how many records are through.
+    /// Evaluates a model on the test table, which must be the same in every call. `done` receives the number of
+    /// evaluated records.
     pub(super) fn measure(
         &mut self,
         test: &Dataset,
@@ -80,7 +83,7 @@ impl Tester {
         Ok(predictions)
     }
 
-    /// On any table. No bit of it depends on the number of threads.
+    /// Evaluates a model on any table, without caching. The result does not depend on the thread count.
     pub(super) fn measure_on(
         &mut self,
         table: &Dataset,

@@ -1,6 +1,8 @@
-//! Boosted trees beside a network: the same agencies and records, the same promise, in a simulated federation of their own.
+//! Trains boosted trees for comparison with a network, in a separate simulated federation with the same agencies,
+//! records and privacy guarantee.
 //!
-//! For whoever has to choose a family. Trees need no settings, so that nothing was tuned for the comparison.
+//! This helps users choose a model family. The trees use default hyperparameters, so nothing is tuned for the
+//! comparison.
 
 use toml::{Table, Value};
 use tributary_evidence::replay::replay;
@@ -13,13 +15,13 @@ use tributary_training::Evaluation;
 
 use super::{Finish, Meter, Tester};
 
-/// Sections of a job that say how its own model is trained and measured.
+/// Sections that are specific to the job's own model.
 const OWN: [&str; 6] = ["training", "evaluation", "fairness", "repair", "attribution", "study"];
 
-/// Settings of privacy that hold for every family.
+/// Privacy settings that apply to every model family.
 const PROMISE: [&str; 3] = ["mode", "epsilon", "delta"];
 
-/// Rounds: more make trees hardly better.
+/// Number of rounds. More rounds hardly improve the trees.
 const ROUNDS: u32 = 30;
 
 /// Trains boosted trees on the tables of a finished job; their test quality.
@@ -55,13 +57,13 @@ pub(super) fn train(task: &Finish<'_>, tables: &Tables) -> Result<Option<f64>, S
     Ok(quality(&meter.measure(&replayed.released(), &mut |_| {})?))
 }
 
-/// By what models are compared.
+/// Returns the primary metric by which models are compared.
 pub(super) fn quality(measured: &Evaluation) -> Option<f64> {
     let explained = measured.errors.and_then(|errors| errors.explained);
     explained.or(measured.auc).or(measured.accuracy).or(measured.log_loss)
 }
 
-/// The job with trees, which promises what the other one has kept.
+/// Converts a job to boosted trees with the same privacy guarantee.
 fn with_trees(job: &JobSpec, epsilon: Option<f64>) -> Result<JobSpec, String> {
     if job.model.family().forest().is_some() {
         return Err("it trains them already".to_owned());
@@ -77,7 +79,7 @@ fn with_trees(job: &JobSpec, epsilon: Option<f64>) -> Result<JobSpec, String> {
     if let Some(privacy) = file.get_mut("privacy").and_then(Value::as_table_mut) {
         privacy.retain(|name, _| PROMISE.contains(&name));
         if let Some(epsilon) = epsilon {
-            // The noise may have been given in its place.
+            // The job may specify a noise multiplier instead of epsilon.
             privacy.entry("epsilon").or_insert(Value::from(epsilon));
         }
     }

@@ -5,8 +5,8 @@ use tributary_render::rounds::{self, after};
 
 use crate::summary::Summary;
 
-/// How far below the figures that matter the quality axis reaches: what lies lower, an untrained model,
-/// would only flatten the rest. Of errors, how many times as high as these it reaches.
+/// Axis limits that keep an untrained model from flattening the curve: the margin below the final and baseline values
+/// and, for errors, the multiple of them.
 const DEPTH: f64 = 0.09;
 const HEIGHT: f64 = 2.0;
 
@@ -30,7 +30,7 @@ pub fn learning_curve(s: &Summary) -> Chart {
     chart
 }
 
-/// Test quality of every model; bars start at a coin toss, or at nothing for more than two classes and for errors.
+/// Charts the test metric of every model. Bars start at 0.5 for AUC, and otherwise at 0.
 pub fn comparison(s: &Summary, pooled: f64) -> Chart {
     let federated = |name: &str, quality| Mark { stands_out: true, ..Mark::new(name, quality, 3) };
     let mut marks = vec![Mark::new("all data pooled, no privacy", pooled, 3)];
@@ -72,7 +72,7 @@ pub fn seconds_in_words(seconds: f64) -> String {
     format!("{} min {:02} s", whole / 60, whole % 60)
 }
 
-/// The least and the largest of some numbers.
+/// Returns the minimum and maximum of `values`.
 pub fn ends(values: impl Iterator<Item = f64>) -> (f64, f64) {
     let none = (f64::INFINITY, f64::NEG_INFINITY);
     values.fold(none, |(low, high), value| (low.min(value), high.max(value)))

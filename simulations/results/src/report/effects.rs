@@ -1,4 +1,4 @@
-//! The section on what matters to the model: the importance of its columns, and how its answers follow their values.
+//! The report's section on feature importance and partial dependence.
 
 use maud::{Markup, PreEscaped, html};
 use tributary_analysis::effects::{Curve, Effects, Importance, Point, Value};
@@ -9,14 +9,14 @@ use super::charts::ends;
 use super::sentences::thousands;
 use crate::summary::Summary;
 
-/// Columns that are named in words.
+/// Maximum columns named in the text.
 const NAMED: usize = 5;
-/// Columns that have a bar.
+/// Maximum columns in the bar chart.
 const BARS: usize = 15;
-/// Curves that are seen at once.
+/// Curves shown without expanding the details.
 const OPEN: usize = 4;
 
-/// The section; empty of models that read no columns.
+/// Renders the section, which is empty for models without tabular features.
 pub fn section(s: &Summary) -> Markup {
     let Some(effects) = s.effects.as_ref().filter(|effects| !effects.importance.is_empty()) else {
         return Markup::default();
@@ -35,24 +35,24 @@ pub fn section(s: &Summary) -> Markup {
     let (open, others) = curves.split_at(curves.len().min(OPEN));
     html! {
         section id="effects" {
-            h2 { "What matters to the model" }
+            h2 { "Feature importance" }
             p { (in_words(effects)) }
             p.note {
                 "By how much the " (loss) " on " (thousands(effects.rows)) " rows of the test table, which is "
-                (figure(effects.loss)) ", rises when a column's cells are shuffled among them. Columns that say the same \
-                 share their importance. This is about the model: it does not say what causes what. It needs a test table \
-                 in one place, as simulations have it; a real federation has none, and would not show these figures."
+                (figure(effects.loss)) ", rises when a column's cells are shuffled among them. Correlated columns share their importance. \
+                 This is about the model: it does not say what causes what. It needs a test table in one place, as \
+                 simulations have it; a real federation has none, and would not show these figures."
             }
             (PreEscaped(bars.html("importance")))
             @if all.len() > BARS {
                 details { summary { "All " (all.len()) " columns" } (table.rows(rows)) }
             }
             @if !curves.is_empty() {
-                h3 { "How its answers follow them" }
+                h3 { "How predictions depend on each column" }
                 p.note {
-                    "The mean " (effects.answers.join(", ")) " if all of these rows had one value in the column and kept \
-                     their other cells (partial dependence). Dots are quantiles of the column, or all its values if they are \
-                     few. All columns have the same scale of answers."
+                    "The mean " (effects.answers.join(", ")) " if all of these rows had one value in the column and kept their other cells (partial \
+                     dependence). Dots are quantiles of the column, or all its values if they are few. All charts \
+                     have the same vertical scale."
                 }
             }
             @for curve in open { (curve) }
@@ -66,7 +66,7 @@ pub fn section(s: &Summary) -> Markup {
     }
 }
 
-/// How the answers follow a column: a line over numbers, a dot for each category.
+/// Charts a column's partial dependence: a line for numbers, or a dot per category.
 fn effect(effects: &Effects, Curve { column, points }: &Curve) -> Chart {
     let all = effects.curves.iter().flat_map(|curve| &curve.points);
     let range = Some(ends(all.flat_map(|point| point.means.iter().copied())));
@@ -89,20 +89,20 @@ fn mark(group: &str, value: f64) -> Mark {
     Mark { shown: figure(value), ..Mark::new(group, value, 0) }
 }
 
-/// The most important columns.
+/// Returns a sentence that names the most important columns.
 fn in_words(effects: &Effects) -> String {
     let needed = effects.importance.iter().filter(|each| each.loss_rise > 0.0).take(NAMED);
     let names: Vec<&str> = needed.map(|each| each.column.as_str()).collect();
     match names.as_slice() {
         [] => "The model predicts these rows no worse without any one of its columns.".to_owned(),
-        [only] => format!("The model goes by one column: {only}."),
+        [only] => format!("The model relies on one column: {only}."),
         [first @ .., last] => {
-            format!("The model goes by these columns most: {} and {last}.", first.join(", "))
+            format!("The model relies on these columns most: {} and {last}.", first.join(", "))
         }
     }
 }
 
-/// A number with four digits that count.
+/// Formats a number with four significant digits.
 fn figure(value: f64) -> String {
     let before = if value == 0.0 { 0.0 } else { value.abs().log10().floor() + 1.0 };
     format!("{value:.*}", (4.0 - before).clamp(0.0, 9.0) as usize)
@@ -144,7 +144,7 @@ mod tests {
         assert_eq!(section(&example()).into_string(), "");
         let page = section(&Summary { effects: Some(effects()), ..example() }).into_string();
         for part in [
-            "goes by these columns most: &lt;age&gt; and city.",
+            "relies on these columns most: &lt;age&gt; and city.",
             "log loss on 2,000 rows of the test table, which is 0.5000",
             "a real federation has none",
             "<title>&lt;age&gt;: 0.1250</title>",

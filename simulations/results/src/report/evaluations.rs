@@ -1,5 +1,5 @@
-//! The section on evaluations on the way: what the agencies' own held-out records said, when, how surely,
-//! and what followed from it.
+//! The report's section on evaluation rounds: the metrics on the agencies' held-out records, their confidence
+//! intervals, and the resulting model selection.
 
 use maud::{Markup, PreEscaped, html};
 use tributary_job::EvaluationPoint;
@@ -47,18 +47,18 @@ pub fn section(s: &Summary) -> Markup {
         ["after training round"].iter().chain(names).map(|name| Column::Number(name)).collect();
     html! {
         section id="evaluations" {
-            h2 { "What the agencies' held-out records said" }
+            h2 { "Evaluation on the agencies' held-out records" }
             p.note {
                 "Measured under secure aggregation on records that no round of this job trains on; each evaluation is charged \
                  like a round. The band has 95 % intervals of each evaluation alone: records and noise. " (outcome(s))
             }
             (PreEscaped(chart(s)))
-            details { summary { "The same as a table" } (table("Evaluations", &columns, &rows)) }
+            details { summary { "Show as a table" } (table("Evaluations", &columns, &rows)) }
         }
     }
 }
 
-/// What followed from the evaluations.
+/// Describes the model selection and any early stopping.
 fn outcome(s: &Summary) -> String {
     let Some(released) = &s.released else { return String::new() };
     let which = match (released.best, released.evaluation) {
@@ -78,7 +78,7 @@ fn outcome(s: &Summary) -> String {
     which + if released.stopped_early { &stopped } else { "" }
 }
 
-/// Evaluations by secure round with their intervals, by what models are compared by.
+/// Charts the primary metric by secure round, with confidence intervals.
 fn chart(s: &Summary) -> String {
     let figure = |m: &Measured| match s.test_auc {
         _ if s.amounts.is_some() => m.misses.and_then(|misses| misses.explained),

@@ -1,7 +1,6 @@
-//! `report.html`: one self-contained page that tells the story of a run to a person who has to
-//! decide about it. No scripts, nothing loaded from elsewhere.
+//! `report.html`, a self-contained report on a run for decision makers. It has no scripts and no external resources.
 //!
-//! Drawn from `summary.json` and `rounds.jsonl` alone.
+//! It is rendered only from `summary.json` and `rounds.jsonl`.
 
 mod charts;
 mod effects;
@@ -28,16 +27,16 @@ use crate::summary::{self, Summary};
 /// Name of the page in a results folder.
 pub const FILE: &str = "report.html";
 
-/// Draws the page from the files in a results folder and writes it there.
+/// Renders the report from a results folder and writes it there.
 ///
 /// # Errors
-/// If a file is missing or not understood, or if the record is not the one that the summary is of.
+/// If a file is missing or malformed, or the job log does not match the summary.
 pub fn write(out: &Path) -> Result<(), SimulationError> {
     let summary = Summary::read(&out.join(summary::FILE))?;
     let path = out.join(RECORD);
     let record = record::read_own(&path)?;
     if record.head.hash != summary.record_head.hash {
-        let problem = "is not the record that summary.json was made from";
+        let problem = "is not the job log that summary.json was made from";
         return Err(SimulationError::evidence(path.display().to_string(), problem));
     }
     write_file(&out.join(FILE), page(&summary, &record).as_bytes())
@@ -68,7 +67,7 @@ pub fn page(s: &Summary, record: &Record) -> String {
     alone(&format!("{}: report of a federated training", s.job), &body)
 }
 
-/// A page that needs no other file.
+/// Wraps `body` in a self-contained HTML page.
 fn alone(title: &str, body: &Markup) -> String {
     let page = html! {
         (DOCTYPE)

@@ -16,7 +16,7 @@ pub fn spent(s: &Summary) -> Markup {
                 h2 { "Privacy spent" }
                 p {
                     b { "This run promises no differential privacy." }
-                    // A simulation may mask nothing, and add a single vector.
+                    // A simulation may use no masks, and a sum may hold a single vector.
                     @if !s.simulated { " Secure aggregation hid each agency's vector within a sum, but no" } @else { " No" }
                     " noise hides what the sums and the model say about a record."
                 }
@@ -30,14 +30,15 @@ pub fn spent(s: &Summary) -> Markup {
             h2 { "Privacy spent" }
             @if let Some(warning) = &s.not_covered { p { b { (warning) } } }
             p.note {
-                "Every agency keeps a budget book and pays before a vector leaves. The curve is what the record shows, per \
-                 record after each round; the dashed line is what the approved plan allowed at most."
+                "Every agency charges its budget ledger before it sends a vector. The curve is the epsilon per \
+                 record after each round, according to the job log; the dashed line is the maximum of the approved \
+                 plan."
             }
             (PreEscaped(rounds::spent(&s.epsilon_by_round, plan).html("privacy")))
             p {
                 (format!(
-                    "The record shows {} attempts, {shown:.2} of the {plan:.2} that the agencies reserved and that the \
-                     statement claims: only the aggregator vouches for the record.",
+                    "The job log shows {} attempts, {shown:.2} of the {plan:.2} that the agencies reserved and that \
+                     the statement claims: only the aggregator vouches for the job log.",
                     s.attempts
                 ))
             }
@@ -77,10 +78,10 @@ pub fn promised(s: &Summary) -> Markup {
             h2 { "Who is protected against whom" }
             p {
                 (format!(
-                    "The promise is about one record: whether it was in an agency's table or not. Whoever looks at everything \
-                     that this job released, and knows all other records, learns little about that one: the odds that they \
-                     would give for its presence change by a bounded factor, except with probability {:e}. The factor depends \
-                     on who is looking, because an accomplice knows its own share of the noise.",
+                    "The guarantee is about one record: whether or not it was in an agency's table. An adversary who \
+                     sees everything that this job released, and knows all other records, learns little about that \
+                     one: the odds of its presence change by a bounded factor, except with probability {:e}. The \
+                     factor depends on the adversary, because a colluding agency knows its own share of the noise.",
                     s.delta
                 ))
             }
@@ -91,14 +92,14 @@ pub fn promised(s: &Summary) -> Markup {
                     "In each training round every record takes part with probability " (s.sampling_rate) ", independently and \
                      in secret."
                 }
-                li { "A record's gradient is cut to length " (s.clip_norm) ", so that no record can pull far." }
+                li { "A record's gradient is clipped to norm " (s.clip_norm) ", which limits its influence." }
                 li {
                     "Every agency adds its own share of discrete Gaussian noise before its vector is masked; the noise \
                      multiplier that is charged is " @if let Some(z) = s.noise_multiplier { (format!("{z:.3}")) } "."
                 }
                 li { "The aggregator only ever sees sums over at least " (s.min_survivors) " agencies." }
                 @if s.rounds > s.training_rounds {
-                    li { "Means and scales of the inputs were computed the same way, and paid for." }
+                    li { "Means and scales of the inputs were computed the same way, and charged to the budget." }
                 }
             }
             h3 { "What is not covered" }
@@ -110,7 +111,7 @@ pub fn promised(s: &Summary) -> Markup {
                 li {
                     "A person with records at several agencies, or several records at one: each record is protected singly."
                 }
-                li { "Other jobs on the same data: the agency's budget book adds them up." }
+                li { "Other jobs on the same data: the agency's budget ledger adds them up." }
                 li {
                     "The comparison on this page: the figures of the pooled model and of each agency alone were computed from \
                      the raw tables, and are not part of the release."

@@ -1,4 +1,4 @@
-//! The page's sections but those on privacy.
+//! The report's sections, except those on privacy.
 
 use maud::{Markup, PreEscaped, html};
 use tributary_evidence::record::Record;
@@ -37,7 +37,7 @@ pub fn head(s: &Summary) -> Markup {
     }
 }
 
-/// The four numbers that matter.
+/// Renders the four headline figures.
 pub fn figures(s: &Summary) -> Markup {
     let figure =
         |value: String, text: String| html! { div.figure { b { (value) } span { (text) } } };
@@ -71,7 +71,7 @@ pub fn figures(s: &Summary) -> Markup {
     }
 }
 
-/// What to look at again in the job.
+/// Renders the warnings and notes.
 pub fn remarks(s: &Summary) -> Markup {
     html! {
         @for (number, remark) in s.remarks.iter().enumerate() {
@@ -99,18 +99,18 @@ pub fn learning(s: &Summary) -> Markup {
         section id="learning-curve" {
             h2 { "How the model learned" }
             p.note {
-                "Quality on records that nobody trained on, after so many secure rounds. " (explained(s))
+                "Quality on the test records, by number of secure rounds. " (explained(s))
             }
             (PreEscaped(charts::learning_curve(s).html("learning")))
             details {
-                summary { "The same as a table" }
+                summary { "Show as a table" }
                 (table("Quality by round", &columns, &rows))
             }
         }
     }
 }
 
-/// What the measure is.
+/// Explains the primary metric.
 fn explained(s: &Summary) -> &'static str {
     match s.test_auc {
         None if s.amounts.as_ref().is_some_and(|amounts| amounts.counts) => {
@@ -122,8 +122,8 @@ fn explained(s: &Summary) -> &'static str {
              better."
         }
         None if s.less_is_better() => {
-            "The error is the mean over the numbers that are learned of the squared difference, on the scale on which \
-             the model reads them. Less is better."
+            "The error is the mean squared difference over the predicted numbers, on the model's input scale. Less \
+             is better."
         }
         Some(_) if s.times_to_event => {
             "Concordance (Harrell's c) is the chance that of two records the model gives the higher \
@@ -131,13 +131,13 @@ fn explained(s: &Summary) -> &'static str {
         }
         Some(_) => "AUC is the chance that the model ranks a positive record above a negative one.",
         None if s.bits_per_token.is_some() => {
-            "Accuracy is the fraction of tokens that the model held for the most probable."
+            "Accuracy is the fraction of tokens that the model ranked as most probable."
         }
-        None => "Accuracy is the fraction of records whose class the model names.",
+        None => "Accuracy is the fraction of records whose class the model predicts correctly.",
     }
 }
 
-/// Alone, together, pooled.
+/// Renders the comparison with the single-agency and pooled baselines.
 pub fn comparison(s: &Summary) -> Markup {
     let Some(pooled) = s.pooled_quality() else { return Markup::default() };
     let chart = charts::comparison(s, pooled);
@@ -145,9 +145,9 @@ pub fn comparison(s: &Summary) -> Markup {
         section id="comparison" {
             h2 { "Alone, together, or all in one place" }
             p.note {
-                "The same held-out records for all. The agencies alone and the pooled model are trained without any privacy, \
-                 until nothing helps any more. A tenth of their own training records, which is set aside, says when, and \
-                 which kind of model counts." (pooled_models(s)) (with_trees(s))
+                "All models are evaluated on the same held-out records. The single-agency and pooled baselines are \
+                 trained to convergence without privacy. A validation set of a tenth of their training records \
+                 decides when to stop, and which model family is shown." (pooled_models(s)) (with_trees(s))
             }
             (PreEscaped(chart.html("comparison")))
             p.note { (chart.title) }
@@ -155,7 +155,7 @@ pub fn comparison(s: &Summary) -> Markup {
     }
 }
 
-/// What another family would be worth in this federation.
+/// Describes the result of federated boosted trees, if they were trained.
 fn with_trees(s: &Summary) -> String {
     let Some(trees) = s.trees else { return String::new() };
     let promise = if s.epsilon.is_some() { "with the same privacy" } else { "also without noise" };
@@ -166,7 +166,7 @@ fn with_trees(s: &Summary) -> String {
     )
 }
 
-/// What was trained on all data in one place, the one that counts first.
+/// Describes the pooled baselines, best first.
 fn pooled_models(s: &Summary) -> String {
     let Some(models) = &s.pooled_models else { return String::new() };
     let own = models.tried.get(&models.best).map(|quality| format!("{quality:.3}"));
@@ -185,7 +185,7 @@ pub fn who_took_part(s: &Summary, record: &Record) -> Markup {
             h2 { "Who took part" }
             p.note {
                 "Each line is an agency, each column a round."
-                // A simulation without noise also adds a part of the agencies, or groups of them.
+                // A simulation without noise may sum a smaller cohort or groups of agencies.
                 @if !record.unmasked || s.epsilon.is_some() {
                     " A sum is only ever opened with at least " (s.min_survivors) " of " (s.agencies.len()) " agencies in it."
                 }
@@ -200,7 +200,7 @@ pub fn who_took_part(s: &Summary, record: &Record) -> Markup {
             @if incidents.is_empty() {
                 p {
                     "Nothing happened: "
-                    (if everybody { "every agency took part in every round" } else { "whoever was asked took part" })
+                    (if everybody { "every agency took part in every round" } else { "every invited agency took part" })
                     "."
                 }
             } @else {
@@ -210,7 +210,7 @@ pub fn who_took_part(s: &Summary, record: &Record) -> Markup {
     }
 }
 
-/// What went otherwise than planned, by round.
+/// Lists dropouts, aborted attempts and other incidents by round.
 fn incidents(s: &Summary, record: &Record) -> Vec<(u32, String)> {
     let mut incidents = Vec::new();
     for agency in &s.agencies {
@@ -223,7 +223,7 @@ fn incidents(s: &Summary, record: &Record) -> Vec<(u32, String)> {
             let back = match back {
                 Some(later) => format!(" It took part again from round {} on.", later.from),
                 None if stretch.to == s.rounds => String::new(),
-                // It may have been asked again, and lost again.
+                // The agency may have been invited again, and dropped out again.
                 None => " It is in no later sum.".to_owned(),
             };
             let text = format!(
@@ -237,7 +237,7 @@ fn incidents(s: &Summary, record: &Record) -> Vec<(u32, String)> {
         let (round, attempt) = (abort.round, abort.attempt);
         let late = match abort.late.join(", ") {
             names if names.is_empty() => String::new(),
-            names => format!(" ({names} let a deadline pass)"),
+            names => format!(" ({names} missed a deadline)"),
         };
         let text =
             format!("Attempt {attempt} of round {round} was given up: {}{late}.", abort.reason);
@@ -260,7 +260,7 @@ pub fn agencies(s: &Summary) -> Markup {
     let columns = [
         (Words("agency"), true),
         (Number("declared records"), true),
-        // Whoever leaves the comparisons out has no such columns.
+        // These columns are omitted without baselines.
         (Words("model alone"), has_models && has_silos),
         (Number(&alone), has_silos),
         (Number("gained by joining"), has_silos),
@@ -311,16 +311,16 @@ pub fn time(s: &Summary) -> Markup {
     }
 }
 
-/// How to check all this.
+/// Renders the verification instructions.
 pub fn check(s: &Summary) -> Markup {
     let head = format!("{} ({} entries)", s.record_head.hash, s.record_head.length);
     html! {
         section id="verify" {
             h2 { "Do not take our word for it" }
             p {
-                "Everything above follows from files beside this page. With the run's evidence anybody can recompute it: the \
-                 record's chain and signatures, the quorum's certificates, every state of the model from the published sums, \
-                 and the privacy statement."
+                "Everything above follows from files beside this page. With the run's evidence anybody can recompute \
+                 it: the job log's hash chain and signatures, the quorum's certificates, every state of the model \
+                 from the published sums, and the privacy statement."
             }
             @if s.simulated {
                 pre { "simulate verify ." }
@@ -328,16 +328,16 @@ pub fn check(s: &Summary) -> Markup {
             } @else {
                 pre { "simulate verify --run RUN --statement privacy-statement.json" }
                 p.note {
-                    "RUN is the folder that " code { "aggregator job export" } " wrote. An agency compares the job's hash \
-                     with the one that it approved, and the record's head with the one that the aggregator publishes."
+                    "RUN is the folder that " code { "aggregator job export" } " wrote. An agency compares the job's hash with the one that it approved, and the job log's head \
+                     with the one that the aggregator publishes."
                 }
             }
-            (facts(&[("job hash", &s.job_hash), ("record head", &head)]))
+            (facts(&[("job hash", &s.job_hash), ("job log head", &head)]))
         }
     }
 }
 
-/// Version.
+/// Renders the footer with the software version.
 pub fn foot(s: &Summary) -> Markup {
     html! { footer { "Written by Tributary " (s.software_version) " from summary.json and rounds.jsonl." } }
 }

@@ -1,4 +1,4 @@
-//! The sentences that depend on how a run went: honest in either case.
+//! The report's sentences that depend on the outcome of a run, whether good or bad.
 
 /// `12345` as `12,345`.
 pub use tributary_value::number::thousands;
@@ -6,7 +6,7 @@ pub use tributary_value::number::thousands;
 use crate::summary::Summary;
 use crate::summary::trend::Ending;
 
-/// What is said in place of a comparison that the federation loses, if more training may win it.
+/// Returns the sentence that replaces an unfavourable comparison if more training might reverse it.
 fn unfinished(s: &Summary) -> Option<&'static str> {
     match s.ending() {
         Ending::Settled => None,
@@ -73,7 +73,7 @@ fn losses(s: &Summary) -> String {
     )
 }
 
-/// What the model reaches, in a sentence or two.
+/// Describes the model's result in one or two sentences.
 pub fn result(s: &Summary) -> String {
     let [better, worse] = if s.less_is_better() { ["below", "above"] } else { ["above", "below"] };
     let lower = if s.less_is_better() { "higher" } else { "lower" };
@@ -111,7 +111,7 @@ pub fn result(s: &Summary) -> String {
     )
 }
 
-/// What an agency gains by joining. A loss is none as long as training was not done.
+/// Formats an agency's gain from joining. A negative gain is shown as unknown if training had not converged.
 pub fn gained(s: &Summary, alone: f64) -> String {
     match s.gain(s.quality(), alone) {
         gain if gain >= 0.0 || unfinished(s).is_none() => format!("{gain:+.3}"),
@@ -124,7 +124,7 @@ pub fn beats_every_silo(s: &Summary) -> bool {
     s.best_silo().is_some_and(|(_, silo)| s.gain(s.quality(), silo) > 0.0)
 }
 
-/// What an epsilon means, roughly, for a person who was in the data.
+/// Describes an epsilon as a bound on the change in odds.
 pub fn odds(epsilon: f64) -> String {
     match epsilon {
         e if e > 7.0 => "no meaningful protection".to_owned(),
@@ -147,7 +147,7 @@ mod tests {
         bad.test_auc = Some(0.60);
         assert!(headline(&bad).contains("does not beat"));
         assert!(result(&bad).contains("but 0.110 below the best agency alone"));
-        // Nobody is told to stay away from a model that is not done.
+        // The report does not advise against a model that has not finished training.
         bad.learning_curve.truncate(2);
         let (words, gain) = (headline(&bad) + &result(&bad), gained(&bad, 0.71));
         assert!(words.contains("Too little was measured") && gain == "not known yet", "{words}");

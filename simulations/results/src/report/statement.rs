@@ -1,6 +1,6 @@
-//! What a privacy statement says: at a terminal, and on a page of its own without scripts.
+//! Renders a privacy statement for the terminal, or as a standalone page without scripts.
 //!
-//! Checks nothing; verification is the statement's own business.
+//! This module does not verify the statement.
 
 use maud::html;
 use tributary_dp::{AdversaryClaim, Claims, PLD_LABEL, PrivacyStatement, ReleaseClaim};
@@ -8,7 +8,7 @@ use tributary_render::{Section, Table};
 
 use super::alone;
 
-/// All that stands below its promise.
+/// Returns the sections that follow the statement's headline guarantee.
 pub fn about_statement(statement: &PrivacyStatement) -> Vec<Section> {
     let given = |hash: &Option<String>| hash.clone().unwrap_or_else(|| "not given".to_owned());
     let about = &statement.about;
@@ -23,7 +23,7 @@ pub fn about_statement(statement: &PrivacyStatement) -> Vec<Section> {
             ("neighbouring data sets", statement.adjacency.clone()),
             ("audit", audit),
             ("job", given(&about.job_hash)),
-            ("budget book", given(&about.book_hash)),
+            ("budget ledger", given(&about.book_hash)),
             ("software", statement.software.clone()),
         ]),
     ];
@@ -59,7 +59,7 @@ fn about_claims(claims: &Claims) -> Vec<Section> {
     };
     let (proven, estimate) =
         (format!("epsilon, {}", claims.nature), format!("epsilon, {PLD_LABEL}"));
-    let headings = ["who looks", "noise shares unknown to them", &proven, &estimate];
+    let headings = ["adversary", "noise shares unknown to them", &proven, &estimate];
     let adversaries = Table::of_numbers("Epsilon by adversary", headings);
     let how = [
         format!("Mechanism: {}.", claims.mechanism),

@@ -1,4 +1,4 @@
-//! Agencies by rounds: who was in which sum.
+//! The participation chart, which shows the agencies in each round's sum.
 
 use tributary_render::svg::{Scale, Svg};
 
@@ -11,18 +11,18 @@ const RIGHT: f64 = 860.0;
 /// Whether an agency's vector is in a round's sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
-    /// It is.
+    /// The agency is a survivor.
     In,
-    /// It was asked and did not finish.
+    /// The agency was invited and dropped out.
     Lost,
-    /// It was not asked.
+    /// The agency was not invited.
     Away,
 }
 
-/// Rounds `[from, to)` in one presence.
+/// The rounds `[from, to)`, in which an agency's presence is the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PresenceSpan {
-    /// What.
+    /// The agency's presence in these rounds.
     pub presence: Presence,
     /// First round.
     pub from: u32,
@@ -30,7 +30,7 @@ pub struct PresenceSpan {
     pub to: u32,
 }
 
-/// The strip.
+/// Renders the chart as SVG.
 pub fn strip(s: &Summary) -> String {
     let row = (560.0 / s.agencies.len().max(1) as f64).clamp(7.0, 24.0);
     let x = Scale::new((0.0, f64::from(s.rounds)), (LEFT, RIGHT));
@@ -74,7 +74,7 @@ pub fn strip(s: &Summary) -> String {
     svg.finish("chart", "strip", "Agencies in each round's sum", &description)
 }
 
-/// An agency's rounds, neighbouring equal ones joined.
+/// Returns an agency's presence by round, with equal consecutive rounds merged.
 pub fn presence_spans(s: &Summary, agency: &str) -> Vec<PresenceSpan> {
     let mut out: Vec<PresenceSpan> = Vec::new();
     for (round, survivors) in s.survivors.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! The page holds every section, follows the numbers, and nothing in it can break out.
+//! Tests that the report has every section, reflects the figures, and escapes its inputs.
 
 use std::collections::BTreeMap;
 
@@ -97,7 +97,7 @@ fn point(round: u32, right: Option<(f64, f64)>, test_log_loss: f64) -> CurvePoin
     CurvePoint { round, test_auc, test_accuracy, test_explained: None, test_log_loss }
 }
 
-/// The same of a network that learns numbers.
+/// Returns the example summary for a network that predicts numbers.
 pub(crate) fn of_numbers() -> Summary {
     let silos = BTreeMap::from([("a".into(), 0.7), ("b".into(), 3.0), ("c".into(), 0.9)]);
     Summary {
@@ -155,7 +155,7 @@ fn every_section_is_there_and_tells_what_happened() {
     for text in [
         "b was lost during round 2; the round was finished without it. It took part again from \
          round 4 on.",
-        "Attempt 0 of round 3 was given up: too few &amp; late (b, c let a deadline pass).",
+        "Attempt 0 of round 3 was given up: too few &amp; late (b, c missed a deadline).",
         "12,345",
         "4 of 6",
         "simulate verify",
@@ -218,7 +218,7 @@ fn the_page_is_self_contained_and_safe() {
         let (open, close) = (format!("<{tag}"), format!("</{tag}>"));
         assert_eq!(page.matches(&open).count(), page.matches(&close).count(), "{tag}");
     }
-    // Every chart has words for those who cannot see it.
+    // Every chart has a text alternative for screen readers.
     let charts = page.matches("role=\"img\"").count();
     assert_eq!((charts, page.matches("<desc").count()), (9, 9), "all but one for two widths");
 }
@@ -274,7 +274,7 @@ fn of_a_part_of_the_agencies_the_page_says_what_is_true() {
         assert!(!lossy.contains(never), "{never}");
     }
     some.dropped.clear();
-    assert!(page(&some, &open).contains("Nothing happened: whoever was asked took part."));
+    assert!(page(&some, &open).contains("Nothing happened: every invited agency took part."));
 }
 
 #[test]

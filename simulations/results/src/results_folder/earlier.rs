@@ -1,6 +1,6 @@
-//! Files of runs by the first programs of version 0.1.0, which kept no list of them.
+//! Recognises the files of early 0.1.0 builds, which kept no list of written files.
 //!
-//! The next run deletes what is found here, so it has to be plain whose it is.
+//! The next run deletes the files found here, so their origin must be unambiguous.
 
 use std::fs::{self, File};
 use std::io::Read as _;
@@ -16,7 +16,7 @@ use tributary_model_files::hugging_face;
 use super::{DATA, EVIDENCE, files};
 use crate::{finish, summary};
 
-/// Names of those that may be in a folder.
+/// Returns the names of such files that a folder may contain.
 pub fn names(root: &Path) -> Result<Vec<String>, SimulationError> {
     let mut found = files(root, &root.join(DATA))?;
     found.retain(|name| name.ends_with(".csv") && is_made_up(&root.join(name)));
@@ -24,7 +24,7 @@ pub fn names(root: &Path) -> Result<Vec<String>, SimulationError> {
         return Ok(found);
     }
     found.extend(files(root, &root.join(EVIDENCE))?.into_iter().filter(|name| is_evidence(name)));
-    // A record beside its manifest is evidence that somebody has brought.
+    // A job log beside its manifest is evidence that the user supplied.
     let brought = root.join(MANIFEST).is_file();
     let results = finish::FILES.iter().filter(|name| !brought || **name != RECORD);
     found.extend(results.map(|name| (*name).to_owned()));
@@ -36,7 +36,7 @@ pub fn names(root: &Path) -> Result<Vec<String>, SimulationError> {
     Ok(found)
 }
 
-/// It was written last, but for the report.
+/// Returns whether the folder has a summary, which was the last file written before the report.
 fn has_summary(root: &Path) -> bool {
     let text = fs::read(root.join(summary::FILE)).unwrap_or_default();
     let summary = serde_json::from_slice::<Value>(&text).unwrap_or_default();

@@ -1,7 +1,7 @@
-//! The results folder of a run, which writes there alone while it lasts.
+//! The results folder of a run, which the run locks for its duration.
 //!
-//! Files are made aside and moved to their places when they are whole. Those of an earlier run go as soon as the next one
-//! has its tables; what anybody else has put into the folder is neither overwritten nor deleted.
+//! Files are written to a staging folder and moved into place when complete. An earlier run's files are removed once
+//! the next run has its tables. The user's own files are never overwritten or deleted.
 
 mod earlier;
 mod written;
@@ -17,7 +17,7 @@ use crate::finish;
 pub use written::{Contents, Written};
 use written::{Hashes, hashes};
 
-/// What this program keeps for itself in a results folder: the lists of its files, and files that are being made.
+/// The internal subfolder of a results folder, which holds the lists of written files and the staging folder.
 const FOLDER: &str = ".simulate";
 
 /// Folder of the tables that a run makes.
@@ -26,15 +26,15 @@ const DATA: &str = "data";
 /// Folder of the evidence.
 pub const EVIDENCE: &str = "run";
 
-/// In [`FOLDER`]: where the public files of a run lie on this machine.
+/// File in [`FOLDER`] with the local path of the run's public files.
 const ASSETS: &str = "assets";
 
-/// The folder.
+/// A locked results folder.
 #[derive(Debug)]
 pub struct RunFolder {
     root: PathBuf,
     written: Written,
-    /// The system lets go of it when the process ends, however that ends.
+    /// The operating system releases the lock however the process ends.
     _lock: File,
 }
 
@@ -48,47 +48,47 @@ impl RunFolder {
         let list = written.list();
         let lock = File::options().create(true).append(true).open(list);
         let lock = lock.map_err(SimulationError::io(list))?;
-        // Not every file system has locks. There it is left to the user.
+        // On file systems without locks, the user must avoid concurrent runs.
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             let problem =
-                "another run is writing into this folder: wait for its end, or name another --out";
+                "another run is writing into this folder: wait for it to end, or name another --out";
             return Err(SimulationError::results(root, problem));
         }
         if lock.metadata().is_ok_and(|list| list.len() == 0) {
             written.add(&hashes(root, &earlier::names(root)?)?)?;
         }
         let folder = Self { root: root.to_owned(), written, _lock: lock };
-        // Of a run that was killed.
+        // Remove the staged files of a killed run.
         folder.clean();
         Ok(folder)
     }
 
-    /// Where files are made.
+    /// Returns the staging folder.
     pub fn making(&self) -> PathBuf {
         self.root.join(FOLDER).join("new")
     }
 
-    /// Where a run keeps its rounds until its results are written.
+    /// Returns the folder for saved rounds, which is used until the results are written.
     #[must_use]
     pub fn rounds(&self) -> PathBuf {
         self.root.join(FOLDER).join("rounds")
     }
 
-    /// Checks that the results of a run will have room, before it takes its time.
+    /// Checks before training that the results will not overwrite any of the user's files.
     ///
     /// # Errors
-    /// Names a file in the way that is somebody's own.
+    /// Names the first conflicting file.
     pub fn check(&self) -> Result<(), SimulationError> {
         let mut names = files(&self.root, &self.root.join(EVIDENCE))?;
         names.extend(finish::FILES.map(str::to_owned));
         self.written.check(&names)
     }
 
-    /// Removes the results of an earlier run, and its tables, in whose place come those that were `made`. Returns where
-    /// the tables are then. A run may read `inputs` in this folder, which stay.
+    /// Removes an earlier run's results and tables, moves the staged tables `made` into place, and returns their
+    /// location. Any `inputs` in this folder are preserved.
     ///
     /// # Errors
-    /// If a table would replace somebody's own file, or one of the inputs: then nothing is removed.
+    /// If a table would replace a user's file or an input. Nothing is removed in that case.
     pub fn begin(&self, made: DataDir, inputs: &[PathBuf]) -> Result<DataDir, SimulationError> {
         let whole = |path: &Path| path.canonicalize().ok();
         let inputs: Vec<_> = inputs.iter().filter_map(|path| whole(path)).collect();
@@ -105,7 +105,7 @@ impl RunFolder {
             return Err(SimulationError::Results { path, problem: problem.to_owned() });
         }
         self.written.check_files(others)?;
-        // From the end of the alphabet: without `summary.json` the others are nobody's results.
+        // Remove in reverse alphabetical order, so that `summary.json`, which marks complete results, goes early.
         for name in self.written.own()?.iter().rev().filter(|name| !is_read(name)) {
             self.remove(name)?;
         }
@@ -118,10 +118,10 @@ impl RunFolder {
         })
     }
 
-    /// Moves all files that were made to their places.
+    /// Moves all staged files into place.
     ///
     /// # Errors
-    /// If one of them would replace somebody's own: then none is moved.
+    /// If one would replace a user's file. Nothing is moved in that case.
     pub fn publish(&self) -> Result<(), SimulationError> {
         let new = self.made()?;
         let others = self.in_the_way_of(&new)?;
@@ -129,7 +129,7 @@ impl RunFolder {
         self.take_in(new, &others)
     }
 
-    /// As [`Self::publish`], whatever is there.
+    /// Like [`Self::publish`], but overwrites existing files.
     ///
     /// # Errors
     /// From the file system.
@@ -139,7 +139,7 @@ impl RunFolder {
         self.take_in(new, &others)
     }
 
-    /// Lists a file that was written in its place.
+    /// Registers a file that was written without staging.
     ///
     /// # Errors
     /// From the file system.
@@ -147,7 +147,7 @@ impl RunFolder {
         self.written.add(&hashes(&self.root, [&name.to_owned()])?)
     }
 
-    /// Remembers where the tokenizer and base model of a run lie, for predictions of its model.
+    /// Records the location of the run's tokenizer and base model, for later predictions.
     ///
     /// # Errors
     /// From the file system.
@@ -156,7 +156,7 @@ impl RunFolder {
         match assets.folder().and_then(|folder| folder.canonicalize().ok()) {
             Some(folder) => write_file(&note, folder.as_os_str().as_encoded_bytes()),
             None => {
-                // There may be none.
+                // The file may not exist.
                 drop(fs::remove_file(note));
                 Ok(())
             }
@@ -168,14 +168,14 @@ impl RunFolder {
         hashes(&making, &files(&making, &making)?)
     }
 
-    /// Files in the places of new ones that have another content.
+    /// Returns the existing files that have the names of new ones but other contents.
     fn in_the_way_of(&self, new: &Hashes) -> Result<Hashes, SimulationError> {
         let mut there = hashes(&self.root, new.keys())?;
         there.retain(|name, hash| new.get(name) != Some(hash));
         Ok(there)
     }
 
-    /// Moves new files to their places, also where there are `others`. What is there besides is the same already.
+    /// Moves new files into place, overwriting `conflicts`. Other existing files are already identical.
     fn take_in(&self, mut new: Hashes, others: &Hashes) -> Result<(), SimulationError> {
         new.retain(|name, _| others.contains_key(name) || !self.root.join(name).exists());
         self.written.add(&new)?;
@@ -203,7 +203,7 @@ impl RunFolder {
     }
 
     fn clean(&self) {
-        // There may be none.
+        // The folder may not exist.
         drop(fs::remove_dir_all(self.making()));
     }
 }
@@ -214,13 +214,13 @@ impl Drop for RunFolder {
     }
 }
 
-/// Where the tokenizer and base model of the run in this folder lie, if they are still there.
+/// Returns the location of the run's tokenizer and base model, if it still exists.
 pub fn assets(root: &Path) -> Option<PathBuf> {
     let note = fs::read_to_string(root.join(FOLDER).join(ASSETS)).ok()?;
     Some(PathBuf::from(note)).filter(|folder| folder.is_dir())
 }
 
-/// Every file below a folder, or that file itself, by its path from `root` on.
+/// Lists every file at or under `below`, by its path relative to `root`.
 fn files(root: &Path, below: &Path) -> Result<Vec<String>, SimulationError> {
     if !below.is_dir() {
         let name = below.strip_prefix(root).unwrap_or(below).to_string_lossy().into_owned();

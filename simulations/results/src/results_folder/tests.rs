@@ -1,4 +1,4 @@
-//! What runs do to files in a folder: to their own, and to those of others.
+//! Tests how runs treat their own files and the user's files in a results folder.
 
 use std::collections::BTreeMap;
 

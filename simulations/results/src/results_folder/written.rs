@@ -1,7 +1,8 @@
-//! What a command has written into a results folder: a list of its files with their SHA-256. Every other file is
-//! somebody's own, also one of these that was changed since.
+//! Tracks the files that a command has written to a results folder, with their SHA-256. Any other file belongs to the
+//! user, as does a listed file that has since been modified.
 //!
-//! Tasks of a sweep write into one folder at a time. So lines are only added, and before the files are there.
+//! The tasks of a sweep write to one folder concurrently. The list is therefore append-only, and a file is listed
+//! before it is written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -21,7 +22,7 @@ pub type Hashes = BTreeMap<String, String>;
 /// Contents of files by their paths in a folder.
 pub type Contents = BTreeMap<String, Vec<u8>>;
 
-/// The list of one command.
+/// The list of files that one command has written.
 #[derive(Debug)]
 pub struct Written {
     root: PathBuf,
@@ -29,17 +30,17 @@ pub struct Written {
 }
 
 impl Written {
-    /// What this command has written into `root`, which is made if it is not there.
+    /// Opens the list of `command` in `root`, creating the folder if needed.
     pub fn by(command: &str, root: &Path) -> Result<Self, SimulationError> {
         let folder = root.join(FOLDER);
         make_folder(&folder)?;
         Ok(Self { root: root.to_owned(), list: folder.join(command) })
     }
 
-    /// As [`Self::by`], of a command whose results have these names, the document for programs first.
+    /// Like [`Self::by`], for a command with these result files. The JSON document must come first.
     ///
     /// # Errors
-    /// If one of them is somebody's own file.
+    /// If one of the files belongs to the user.
     pub fn results(command: &str, root: &Path, names: &[&str]) -> Result<Self, SimulationError> {
         let written = Self::by(command, root)?;
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
@@ -60,15 +61,15 @@ impl Written {
         &self.root
     }
 
-    /// The list itself.
+    /// Returns the path of the list.
     pub fn list(&self) -> &Path {
         &self.list
     }
 
-    /// Checks that none of the files of these names is somebody's own.
+    /// Checks that none of the named files belongs to the user.
     ///
     /// # Errors
-    /// Names the first one that is.
+    /// Names the first file that does.
     pub fn check<'a>(
         &self,
         names: impl IntoIterator<Item = &'a String>,
@@ -76,9 +77,9 @@ impl Written {
         self.check_files(hashes(&self.root, names)?)
     }
 
-    /// As [`Self::check`], of files that are there.
+    /// Like [`Self::check`], for existing files with known hashes.
     pub fn check_files(&self, there: Hashes) -> Result<(), SimulationError> {
-        // Read after the files: whoever writes one has listed it.
+        // Read the list after hashing the files, because writers list a file before they write it.
         let listed = self.listed()?;
         let problem = "is your own file, or was changed since it was written: move it away, or name another --out";
         let other = there.into_iter().find(|file| !listed.contains(file));
@@ -97,7 +98,7 @@ impl Written {
 
     /// Adds files to the list.
     pub fn add(&self, files: &Hashes) -> Result<(), SimulationError> {
-        // Where a full disk has cut a line off, the next one is whole.
+        // Start on a new line, in case a full disk truncated the previous one.
         let mut lines = "\n".to_owned();
         files.iter().for_each(|(name, hash)| lines += &format!("{hash}  {name}\n"));
         let file = File::options().create(true).append(true).open(&self.list);
@@ -105,12 +106,12 @@ impl Written {
         added.map_err(SimulationError::io(&self.list))
     }
 
-    /// Forgets all files. Only for whoever has the list alone.
+    /// Empties the list. The caller must have exclusive access.
     pub fn clear(&self) -> Result<(), SimulationError> {
         fs::write(&self.list, "").map_err(SimulationError::io(&self.list))
     }
 
-    /// Writes files with these contents, unless one of them would replace somebody's own. What is there already stays.
+    /// Writes the files, unless one would replace a user's file. Identical files are left untouched.
     ///
     /// # Errors
     /// As [`Self::check`], or from the file system.
@@ -128,8 +129,8 @@ impl Written {
         Ok(())
     }
 
-    /// Lets `make` write tables into an empty folder, and puts them into that of this name as [`Self::put`] does.
-    /// Returns where they are, and what `make` says.
+    /// Lets `make` write tables to an empty folder, and puts them into the subfolder `name` as [`Self::put`] does.
+    /// Returns their location and the result of `make`.
     ///
     /// # Errors
     /// As [`Self::put`], or those of `make`.
@@ -169,14 +170,14 @@ impl Written {
 /// Where `utility`, `inventory` and `language` put jobs and tables.
 const FOLDERS: [&str; 2] = ["data", "tables"];
 
-/// Whether this is the document of `utility`, `inventory` or `language` for programs, in which every run has its key.
+/// Returns whether `path` is the JSON document of `utility`, `inventory` or `language`, in which every run has a key.
 fn is_document(path: &Path) -> bool {
     let text = fs::read(path).unwrap_or_default();
     let document = serde_json::from_slice::<serde_json::Value>(&text).unwrap_or_default();
     ["runs", "cells"].iter().any(|runs| document[runs][0]["key"].is_string())
 }
 
-/// Those of these files that are in a folder.
+/// Hashes those of the named files that exist in `folder`.
 pub fn hashes<'a>(
     folder: &Path,
     names: impl IntoIterator<Item = &'a String>,
@@ -209,7 +210,7 @@ mod tests {
         // Under the same name.
         fs::write(&path, "mine").unwrap();
         assert!(put("3").is_err() && written.own().unwrap().is_empty());
-        // Nothing is lost.
+        // Writing identical content loses nothing, so it is allowed.
         put("mine").unwrap();
         assert!(written.own().unwrap().is_empty(), "and it is still somebody's own");
     }
@@ -252,7 +253,7 @@ mod tests {
         write("data/toy/test.csv", "a");
         let own = results().unwrap().own().unwrap();
         assert_eq!(own, ["data/toy/test.csv", "utility.json", "utility.md"]);
-        // From now on there is one.
+        // The folder now has a list of written files, so a modified result counts as the user's own.
         write("utility.json", r#"{ "runs": [{ "key": "2e" }] }"#);
         assert!(results().is_err());
     }

@@ -1,4 +1,5 @@
-//! Whose key has signed a release: the aggregator of the job vouches for it with the key that agencies have pinned.
+//! Verifies the key that signed a release. The job's aggregator certifies it with the key that the agencies have
+//! pinned.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use tributary_job::manifest::release_key_digest;
 use tributary_model_files::provenance::{KEY, SIGNED_KEY, sha256};
 use tributary_secagg::VerifyingKey;
 
-/// What the aggregator says of its key for releases.
+/// The aggregator's certification of its release key.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SignedKey {
@@ -15,13 +16,13 @@ struct SignedKey {
     key: String,
     /// Ed25519 signature over its hash, hex.
     signature: String,
-    /// The aggregator's own key, hex: to be compared, and not to be believed.
+    /// The aggregator's own key in hex. It is untrusted until it has been compared.
     #[serde(default)]
     aggregator: Option<String>,
 }
 
-/// Checks the key of a release against the aggregator's: `given` by whoever verifies it, as hex or as a fingerprint, or
-/// `known` from the job's manifest. Says what remains to be compared.
+/// Verifies a release's key against the aggregator's key, which is `given` by the user (hex or fingerprint) or `known`
+/// from the job's manifest. Returns a message that states any comparison left to the user.
 ///
 /// # Errors
 /// What is wrong, with the file.
@@ -39,16 +40,16 @@ pub fn check(
     };
     let text = match files.get(SIGNED_KEY) {
         Some(text) => text,
-        // Anybody could sign a release again, and leave out what no evidence has.
+        // An attacker could re-sign a release and omit facts that the evidence does not contain.
         None if given.is_some() || known.is_some() => {
-            return Err(refuse("missing: nobody says whose key has signed this"));
+            return Err(refuse("missing: the key that signed this release is not certified"));
         }
         None => return Ok(compare()),
     };
     let signed: SignedKey =
         serde_json::from_slice(text).map_err(|e| refuse(&format!("cannot be read: {e}")))?;
     if files.get(KEY).is_none_or(|pem| *pem != signed.key.as_bytes()) {
-        return Err(refuse(&format!("is about another key than {KEY}")));
+        return Err(refuse(&format!("is about a key other than {KEY}")));
     }
     let stated = signed.aggregator.as_deref().map(VerifyingKey::from_hex).transpose();
     let stated = stated.map_err(|e| refuse(&format!("the aggregator's key: {e}")))?;
@@ -62,7 +63,7 @@ pub fn check(
     let fingerprint = key.fingerprint();
     if whole.is_none() && given.as_ref().is_some_and(|given| *given != fingerprint) {
         return Err(refuse(&format!(
-            "is of the aggregator {fingerprint}, another one than was given"
+            "belongs to the aggregator {fingerprint}, not the one that was given"
         )));
     }
     let digest = release_key_digest(&signed.key);

@@ -1,7 +1,7 @@
-//! `simulate verify` of a signed release: a folder that somebody was given, checked without a connection.
+//! `simulate verify` for a signed release, which is checked offline.
 //!
-//! Says everything that is wrong with it, a line each. Whose key has signed it shows `key.rs`; whether its lineage is
-//! true, only the job's evidence: `proof.rs`.
+//! Every finding is reported on its own line. `key.rs` establishes who signed the release. `proof.rs` verifies its
+//! lineage, which needs the job's evidence.
 
 mod key;
 mod proof;
@@ -17,24 +17,24 @@ use tributary_model_files::provenance::{self, FILES, Finding, Lineage, MODEL};
 
 use crate::card;
 
-/// What to verify.
+/// The inputs of a verification.
 #[derive(Debug, Clone, Copy)]
 pub struct Request<'a> {
     /// The release.
     pub dir: &'a Path,
     /// The aggregator's key, hex, or its fingerprint.
     pub aggregator_key: Option<&'a str>,
-    /// Evidence of the job, with which lineage, card and model are computed again; also of those from whose models it
-    /// went on.
+    /// Evidence from which the lineage, card and model are recomputed: that of the job, and of any jobs that it
+    /// continued.
     pub evidence: &'a [PathBuf],
 }
 
-/// What was found.
+/// The result of verifying a release.
 #[derive(Debug, Default)]
 pub struct Verdict {
     /// Everything that is wrong, a line each.
     pub findings: Vec<String>,
-    /// What was checked: in a word, and what came of it.
+    /// The checks made, each with a one-word label and its outcome.
     checked: Vec<(&'static str, String)>,
     lineage: Option<Lineage>,
 }
@@ -47,8 +47,7 @@ pub fn is_release(dir: &Path) -> bool {
 /// Verifies a release.
 ///
 /// # Errors
-/// If a file cannot be read, or there is no evidence where it should be. What is wrong with the release is no error but
-/// a finding.
+/// If a file or the named evidence cannot be read. Defects of the release are returned as findings.
 pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     let mut verdict = Verdict::default();
     let mut files = read(request.dir, &mut verdict)?;
@@ -57,7 +56,7 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     let count = files.len().saturating_sub(1);
     verdict.say("files", format!("{count}, each as it was signed, and all about one job"));
     if let Some(at) = &checked.released_at {
-        let text = "by its own word; only a newer one tells of data that were withdrawn later";
+        let text = "by its own word; only a newer release shows later withdrawals of data";
         verdict.say("released", format!("{at} {text}"));
     }
     if !checked.same_forms {
@@ -65,7 +64,7 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
                     that wrote them can do that";
         verdict.say("forms", text.to_owned());
     }
-    // It may have gigabytes, which evidence needs for itself.
+    // Free the model, which may take gigabytes, before replaying the evidence.
     files.remove(MODEL);
     let stated =
         files.get(card::FILE).and_then(|text| serde_json::from_slice::<ModelCard>(text).ok());
@@ -84,7 +83,7 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     Ok(verdict)
 }
 
-/// What git keeps in a folder. The OpenSSF's model signing passes over the same names, there and nowhere below:
+/// Git's files, which are ignored at the top level only. OpenSSF model signing ignores the same names: see
 /// `ignore_git_paths` in `model_signing.hashing`.
 const OF_GIT: [&str; 4] = [".git", ".gitattributes", ".github", ".gitignore"];
 
@@ -113,7 +112,7 @@ impl Verdict {
         self.checked.push((what, text));
     }
 
-    /// A refusal is a finding; any other error stays one.
+    /// Records a verification failure as a finding, and propagates any other error.
     fn unless_refused<T>(
         &mut self,
         result: Result<T, SimulationError>,
@@ -121,7 +120,7 @@ impl Verdict {
         match result {
             Ok(value) => Ok(Some(value)),
             Err(SimulationError::Evidence { what, problem }) => {
-                // By its name, as the other findings.
+                // Show only the file name, as other findings do.
                 let file = Path::new(&what).file_name().map(|name| name.to_string_lossy());
                 let file = file.unwrap_or(what.as_str().into());
                 self.findings.push(format!("{file}: {problem}"));
@@ -134,7 +133,7 @@ impl Verdict {
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Files from elsewhere may hold anything, their names too.
+        // File names and contents are untrusted.
         let clean = |text: &str| text.replace(|letter: char| !is_printable(letter), " ");
         if !self.findings.is_empty() {
             return self.findings.iter().try_for_each(|line| writeln!(f, "{}", clean(line)));

@@ -1,4 +1,4 @@
-//! What evidence proves of a release: model, card and lineage, and of each job before it the lineage, computed again.
+//! Verifies a release against evidence by recomputing its model, card and lineage, and the lineage of each earlier job.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -14,8 +14,8 @@ use tributary_secagg::VerifyingKey;
 use super::{Request, Verdict};
 use crate::{card, lineage, verify};
 
-/// Holds a release with this lineage against evidence, and says of which job there is none. Returns the aggregator's key
-/// as the manifest of the release's own job has it.
+/// Verifies a release with the lineage `stated` against the evidence, and reports the jobs without evidence. Returns
+/// the aggregator's key from the manifest of the release's own job.
 ///
 /// # Errors
 /// If a file cannot be read, or there is no evidence where it should be.
@@ -25,7 +25,7 @@ pub fn check(
     verdict: &mut Verdict,
 ) -> Result<Option<VerifyingKey>, SimulationError> {
     let (mut aggregator, mut proven) = (None, BTreeSet::new());
-    // One after the other: each ends in a state that is larger than the model.
+    // Replay one run at a time, because each final state is larger than the model.
     for run in request.evidence {
         let run = RunDir::find(run)?;
         let shown = run.root().display();
@@ -33,7 +33,7 @@ pub fn check(
         let Some(replayed) = verdict.unless_refused(replayed)? else { continue };
         let hash = replayed.job.hash().to_string();
         let Some((job, before)) = stated.line().find(|(job, _)| job.job_hash == hash) else {
-            let text = format!("{LINEAGE}: of another job than the evidence in {shown}");
+            let text = format!("{LINEAGE}: belongs to another job, not that of the evidence in {shown}");
             verdict.findings.push(text);
             continue;
         };
@@ -54,7 +54,7 @@ pub fn check(
         proven.insert(hash);
     }
     for job in stated.jobs().filter(|job| !proven.contains(&job.job_hash)) {
-        let text = "that its part of the lineage is true rests on whoever signed it";
+        let text = "its part of the lineage is vouched for only by the release's signer";
         verdict.say("evidence", format!("none given of job {}: {text}", job.job));
     }
     Ok(aggregator)
@@ -75,7 +75,7 @@ fn model_and_card(
     Ok(())
 }
 
-/// Computes the lineage of one job again, with those before it as they are stated.
+/// Recomputes one job's lineage, taking those of earlier jobs as stated.
 fn recompute(
     (stated, before): (&Lineage, &[Lineage]),
     run: &RunDir,
@@ -102,18 +102,18 @@ fn recompute(
                  hides it. Ask the aggregator for a new release"
             ));
         }
-        // The release may be younger than the evidence.
+        // The release may be newer than the evidence.
         used.withdrawn = said;
     }
     let json = |lineage: &Lineage| serde_json::to_value(lineage).unwrap_or_default();
     if let Some(place) = first_difference(&json(stated), &json(&derived), "") {
         let text =
-            format!("{LINEAGE}: {place} of job {} is not what the evidence gives", stated.job);
+            format!("{LINEAGE}: {place} of job {} does not match the evidence", stated.job);
         verdict.findings.push(text);
     }
     let silent = silent(replayed, &sources(run, replayed)?);
     if !silent.is_empty() {
-        let text = "their software is older, or somebody left out what they said: then it is in their own record";
+        let text = "their software is older, or their statements were left out: then these are in their audit logs";
         verdict.say("sources", format!("none of {}: {text}", silent.join(", ")));
     }
     Ok(())

@@ -30,7 +30,7 @@ pub const FILE: &str = "summary.json";
 pub struct Summary {
     /// Name of the job.
     pub job: String,
-    /// What the model is for.
+    /// The job's description.
     pub description: String,
     /// Hash of the manifest, hex.
     pub job_hash: String,
@@ -49,9 +49,9 @@ pub struct Summary {
     pub attempts: u32,
     /// Names of the survivors, a list per certified round.
     pub survivors: Vec<Vec<String>>,
-    /// Agencies that were asked and are not in the sum, by round; rounds without any are left out.
+    /// Dropouts by round. Rounds without any are omitted.
     pub dropped: BTreeMap<u32, Vec<String>>,
-    /// Smallest survivor set that the agencies open.
+    /// Minimum number of survivors whose sum is unmasked.
     pub min_survivors: u16,
     /// Colluding agencies that the protocol tolerates.
     pub colluders: u16,
@@ -59,17 +59,17 @@ pub struct Summary {
     /// counts the records of which it is known whether the event came by the end of the last interval.
     #[serde(default, skip_serializing_if = "is_false")]
     pub times_to_event: bool,
-    /// What to look at again in the job.
+    /// Warnings and advice about the job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remarks: Vec<String>,
     /// Area under the ROC curve of the federated model on the test table; of a binary model only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test_auc: Option<f64>,
-    /// Its accuracy: at probability one half, or of the most probable class. Absent where numbers are learned.
+    /// The federated model's accuracy, at threshold 0.5 or by the most probable class. Absent for regression.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test_accuracy: Option<f64>,
-    /// Its mean cross-entropy in nats; where numbers are learned their mean squared error, and of counts the mean Poisson
-    /// deviance.
+    /// The federated model's mean loss: cross-entropy in nats, squared error for regression, or Poisson deviance for
+    /// counts.
     pub test_log_loss: f64,
     /// Its loss beside a constant's, its mean predictions and its calibration curve on the test table. Absent for models
     /// without a label, and where each agency keeps a model of its own.
@@ -77,7 +77,7 @@ pub struct Summary {
     pub calibration: Option<Calibration>,
     /// Records of the test table.
     pub test_records: u64,
-    /// Quality on the way.
+    /// Test metrics during training.
     pub learning_curve: Vec<CurvePoint>,
     /// Quality of the released model on the agencies' own held-out records, as an evaluation round
     /// released it.
@@ -86,19 +86,19 @@ pub struct Summary {
     /// Every evaluation round, with intervals.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub evaluations: Vec<EvaluationPoint>,
-    /// How the released model was chosen; absent unless the job evaluates on the way.
+    /// How the released model was chosen; absent unless the job evaluates during training.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub released: Option<Released>,
-    /// Whether it treats groups of people as the job asks; absent if the job does not ask.
+    /// The fairness results; absent if the job requests none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fairness: Option<Fairness>,
-    /// What matters to the released model; absent unless it reads columns.
+    /// Feature importance and partial dependence; absent unless the model is tabular.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effects: Option<Effects>,
     /// AUC of the best model that is trained without privacy on all records in one place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pooled_test_auc: Option<f64>,
-    /// The same at each agency alone; empty unless binary.
+    /// AUC of each single-agency baseline; empty unless the task is binary.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silo_test_auc: BTreeMap<String, f64>,
     /// Accuracy of the model trained on all records in one place; absent where nothing was compared.
@@ -110,33 +110,33 @@ pub struct Summary {
     /// [`Self::test_log_loss`] of the model trained on all records in one place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pooled_test_log_loss: Option<f64>,
-    /// The same of the model trained at each agency alone.
+    /// Loss of each single-agency baseline.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silo_test_log_loss: BTreeMap<String, f64>,
-    /// Test quality, by [`Self::measure`], of boosted trees that the same agencies train together at the same promise; absent
-    /// where nobody asked for them.
+    /// Test value of [`Self::measure`] for federated boosted trees with the same agencies and privacy guarantee; absent
+    /// unless requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trees: Option<f64>,
-    /// What was trained on all records in one place.
+    /// The baselines trained on the pooled records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pooled_models: Option<Models>,
-    /// What was trained at each agency alone.
+    /// The baselines trained on each agency's own records.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silo_models: BTreeMap<String, Models>,
-    /// Of the test records of other classes, the share that gets the label of a backdoor once its trigger is in them;
-    /// absent without one.
+    /// Fraction of the other classes' test records that are predicted as the backdoor's target once the trigger is
+    /// inserted; absent without a backdoor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backdoor_success: Option<f64>,
-    /// How well the model knows made-up secrets of the training texts; empty without any.
+    /// Exposure of the canaries planted in the training texts, if any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub canaries: Vec<Exposure>,
     /// Bits per token of a language model: per byte or character, where those are the tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bits_per_token: Option<Losses>,
-    /// How far off the models are whose label is a number or a count.
+    /// Error metrics, if the label is a number or a count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub amounts: Option<Amounts>,
-    /// Mean squared error where a network learns numbers of the records, on the scale on which it reads them.
+    /// Mean squared error on the model's input scale, for a network that predicts numeric features.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub squared_error: Option<Losses>,
     /// Privacy mode, as in the job.
@@ -150,7 +150,7 @@ pub struct Summary {
     pub planned_epsilon: Option<f64>,
     /// Epsilon against each adversary, strongest guarantee first.
     pub epsilon_against: Vec<AgainstAdversary>,
-    /// Epsilon in the book after each certified round.
+    /// Epsilon charged to the budget ledger after each certified round.
     pub epsilon_by_round: Vec<f64>,
     /// Noise multiplier of a training release.
     pub noise_multiplier: Option<f64>,
@@ -160,29 +160,29 @@ pub struct Summary {
     pub clip_norm: f64,
     /// Parameters of the model.
     pub parameters: u64,
-    /// The tensors that every agency keeps for itself. The federation's quality is then the mean over the
+    /// The personalised tensors. The federation's quality is then the mean over the
     /// agencies' own models.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
-    /// Bytes up per parameter that travels, survivor and training round, protocol messages included.
+    /// Uploaded bytes per shared parameter, survivor and training round, including protocol messages.
     pub bytes_up_per_parameter: f64,
     /// Duration of a secure round.
     pub round_millis: RoundMillis,
-    /// How the user's own tables are written, as far as the scenario says it: others are read alike.
+    /// The scenario's table format settings, which are reused for tables to predict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tables: Option<TableFormat>,
-    /// What a scenario simulates: partition, participation, attacks and defence, where it has them.
+    /// Descriptions of the scenario's partition, participation, attacks and defence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scenario: Vec<String>,
-    /// Who computed gradients and predictions.
+    /// Name of the trainer.
     pub trainer: String,
     /// Wall-clock seconds by phase, with `total`.
     pub seconds: BTreeMap<String, f64>,
-    /// Head of the round record: its length and last hash.
+    /// Head of the job log: its length and last hash.
     pub record_head: RecordHead,
     /// Whether the run was a simulation: its noise follows from a seed and protects nobody.
     pub simulated: bool,
-    /// What epsilon does not cover, if the job's bounds and values were read from a table.
+    /// A note on the information that epsilon does not cover, if the job's bounds and values were read from a table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_covered: Option<String>,
     /// Version of this software.
@@ -193,7 +193,7 @@ pub struct Summary {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Models {
-    /// The one that counts: the best on training records that were set aside.
+    /// The model with the lowest validation loss.
     pub best: String,
     /// Test quality of each, by [`Summary::measure`].
     pub tried: BTreeMap<String, f64>,
@@ -207,7 +207,7 @@ pub struct Released {
     pub trained: u32,
     /// The evaluation (counted from 0) that measured it; absent if none did.
     pub evaluation: Option<u32>,
-    /// What evaluations are compared by.
+    /// The metric by which evaluations are compared.
     pub metric: String,
     /// Whether it is the best one; otherwise the last one.
     pub best: bool,
@@ -219,34 +219,34 @@ fn is_false(value: &bool) -> bool {
     !*value
 }
 
-/// How far off models are on the test table, in the unit of its label.
+/// Regression metrics on the test table, in the label's unit.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Amounts {
     /// Whether the label is a count.
     pub counts: bool,
-    /// Of a number the coefficient of determination (R squared), of a count the explained deviance.
+    /// R squared for a number, or the explained deviance for a count.
     pub explained: Losses,
-    /// Of a number the mean squared error, of a count the mean Poisson deviance.
+    /// Mean squared error for a number, or mean Poisson deviance for a count.
     pub loss: Losses,
     /// Mean absolute error.
     pub absolute_error: Losses,
 }
 
-/// A figure on the test table, such as a mean loss.
+/// One test metric, such as the mean loss, for the federated model and its baselines.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Losses {
-    /// Of the federated model.
+    /// Value for the federated model.
     pub federated: f64,
-    /// Of the model trained on all records in one place.
+    /// Value for the pooled baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pooled: Option<f64>,
-    /// Of the model trained at each agency alone.
+    /// Value for each single-agency baseline.
     pub silos: BTreeMap<String, f64>,
 }
 
-/// The model after so many secure rounds.
+/// A point of the learning curve.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CurvePoint {
@@ -255,23 +255,23 @@ pub struct CurvePoint {
     /// AUC on the test table; of a binary model only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test_auc: Option<f64>,
-    /// Accuracy on the test table; absent where numbers are learned.
+    /// Accuracy on the test table; absent for regression.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test_accuracy: Option<f64>,
-    /// What it explains on the test table, where the label is a number or a count.
+    /// R squared or explained deviance on the test table, for a numeric or count label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test_explained: Option<f64>,
-    /// Mean cross-entropy in nats; where numbers are learned their mean squared error, and of counts the mean Poisson deviance.
+    /// Mean loss: cross-entropy in nats, squared error for regression, or Poisson deviance for counts.
     pub test_log_loss: f64,
 }
 
-/// What holds against one adversary.
+/// The privacy guarantee against one adversary.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AgainstAdversary {
-    /// Who looks.
+    /// The adversary.
     pub adversary: tributary_dp::Adversary,
-    /// Noise shares that it does not know.
+    /// Number of noise shares unknown to the adversary.
     pub honest_shares: u16,
     /// Epsilon; absent if none can be stated.
     pub epsilon: Option<f64>,
@@ -287,13 +287,13 @@ pub struct RoundMillis {
     pub p95: f64,
 }
 
-/// Where the record ends.
+/// The head of the job log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RecordHead {
     /// Number of entries.
     pub length: u64,
-    /// Hash of the last, hex.
+    /// Hash of the last entry, in hex.
     pub hash: String,
 }
 
@@ -316,9 +316,9 @@ impl Summary {
         write_file(path, &json(self)?)
     }
 
-    /// What the models are compared by: `AUC` if they are binary, `concordance` of times to an event,
-    /// [`R_SQUARED`] and [`EXPLAINED_DEVIANCE`] where the label is a number or a count, [`SQUARED_ERROR`] where other numbers
-    /// are learned, otherwise `accuracy`.
+    /// Returns the name of the primary metric: `AUC` for binary labels, `concordance` for times to an event,
+    /// [`R_SQUARED`] for a numeric label, [`EXPLAINED_DEVIANCE`] for a count, [`SQUARED_ERROR`] for predicted numeric
+    /// features, and otherwise `accuracy`.
     pub fn measure(&self) -> &'static str {
         if let Some(amounts) = &self.amounts {
             return if amounts.counts { EXPLAINED_DEVIANCE } else { R_SQUARED };
@@ -331,7 +331,7 @@ impl Summary {
         }
     }
 
-    /// What [`Self::test_log_loss`] is.
+    /// Returns the name of the loss in [`Self::test_log_loss`].
     pub fn loss(&self) -> &'static str {
         match &self.amounts {
             Some(amounts) if amounts.counts => "mean Poisson deviance",
@@ -340,28 +340,28 @@ impl Summary {
         }
     }
 
-    /// Whether a model is better the less it has of that measure.
+    /// Returns whether lower values of the primary metric are better.
     pub fn less_is_better(&self) -> bool {
         self.measure() == SQUARED_ERROR
     }
 
-    /// How much better one model is than another by that measure; negative if it is worse.
+    /// Returns by how much `value` is better than `baseline` in the primary metric; negative if it is worse.
     pub fn gain(&self, of: f64, over: f64) -> f64 {
         if self.less_is_better() { over - of } else { of - over }
     }
 
-    /// The federated model by that measure.
+    /// Returns the federated model's primary metric.
     pub fn quality(&self) -> f64 {
         let explained = self.amounts.as_ref().map(|amounts| amounts.explained.federated);
         explained.or(self.test_auc).or(self.test_accuracy).unwrap_or(self.test_log_loss)
     }
 
-    /// The figures that stand for that measure where it is neither AUC nor accuracy.
+    /// Returns the primary metric of all models if it is neither AUC nor accuracy.
     fn figures(&self) -> Option<&Losses> {
         self.amounts.as_ref().map(|amounts| &amounts.explained).or(self.squared_error.as_ref())
     }
 
-    /// The pooled model by that measure, if there is one.
+    /// Returns the pooled baseline's primary metric, if there is one.
     pub fn pooled_quality(&self) -> Option<f64> {
         if let Some(figures) = self.figures() {
             return figures.pooled;
@@ -370,7 +370,7 @@ impl Summary {
         auc.or(self.pooled_test_accuracy)
     }
 
-    /// Each agency alone by that measure.
+    /// Returns the primary metric of each single-agency baseline.
     pub fn silo_quality(&self) -> &BTreeMap<String, f64> {
         match self.figures() {
             Some(figures) => &figures.silos,
@@ -379,7 +379,7 @@ impl Summary {
         }
     }
 
-    /// The best agency alone.
+    /// Returns the best single-agency baseline.
     pub fn best_silo(&self) -> Option<(&str, f64)> {
         let silos = self.silo_quality().iter().map(|(name, v)| (name.as_str(), *v));
         silos.max_by(|a, b| self.gain(a.1, b.1).total_cmp(&0.0))
@@ -408,7 +408,7 @@ impl Summary {
 }
 
 impl CurvePoint {
-    /// The model by [`Summary::measure`].
+    /// Returns the value of [`Summary::measure`] at this point.
     pub fn quality(&self) -> f64 {
         let measured = self.test_explained.or(self.test_auc).or(self.test_accuracy);
         measured.unwrap_or(self.test_log_loss)
@@ -416,7 +416,7 @@ impl CurvePoint {
 }
 
 impl RoundMillis {
-    /// Of these durations; zeros for none. Quantiles are nearest ranks.
+    /// Computes nearest-rank quantiles of the durations, or zeros if there are none.
     pub fn of(mut millis: Vec<f64>) -> Self {
         millis.sort_by(f64::total_cmp);
         let rank = |share: f64| {

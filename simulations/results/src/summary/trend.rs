@@ -1,22 +1,22 @@
-//! Whether a model was still learning when its training ended.
+//! Tests whether a model was still improving when training ended.
 //!
-//! Told from losses and quality on the same held-out records, as training went on. Both are asked: clipped gradients and rare
-//! labels leave a loss where it is while the model still learns to tell records apart. Knows no job and no report.
+//! The test uses both the loss and the quality metric on fixed held-out records. With clipped gradients and rare
+//! labels, the loss can stall while discrimination still improves. This module is independent of jobs and reports.
 
 use std::collections::BTreeMap;
 
 use crate::summary::CurvePoint;
 
-/// Fewest measurements that say anything: of these one order in 120 falls from the first to the last.
+/// Minimum number of measurements. With five, one ordering in 120 is monotone by chance.
 const FEWEST: usize = 5;
-/// How often figures that only scatter may be taken for rising ones.
+/// Significance level of the trend test.
 const LEVEL: f64 = 0.01;
-/// A fall of so small a part of the loss, or so small a rise of AUC, accuracy or what is explained, is not worth more rounds.
+/// Smallest improvement worth more rounds: relative for the loss, and absolute for AUC, accuracy or explained variance.
 const WORTH: f64 = 0.005;
-/// The same for a run with default settings, where more training is worth a remark only if it gains clearly.
+/// The higher threshold for a run with default hyperparameters.
 const WORTH_WITH_DEFAULTS: f64 = 0.01;
 
-/// What decides, besides its learning curve, whether more training would help a run.
+/// The properties of a run, besides its learning curve, that determine whether more training would help.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Circumstances {
     /// Whether evaluations on the agencies' own held-out records ended it.
@@ -30,26 +30,27 @@ pub struct Circumstances {
 /// How training ended.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Ending {
-    /// Loss and quality had settled, as far as their scatter lets anybody tell.
+    /// Neither the loss nor the quality shows a significant trend.
     Settled,
-    /// One of them had not: by so much it became better in the last half of the training.
+    /// The loss or the quality improved by this much in the second half of training.
     StillLearning(Gain),
     /// There are too few measurements to tell.
     Unknown,
 }
 
-/// What became better.
+/// An improvement during the second half of training.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Gain {
-    /// The loss, by this part of it.
+    /// The relative decrease of the loss.
     Loss(f64),
-    /// AUC, accuracy, or what is explained.
+    /// The increase in AUC, accuracy or explained variance.
     Quality(f64),
 }
 
 impl Ending {
-    /// That of a run. With noise the curve rises to the end whatever the number of rounds, because each round spends more
-    /// of the budget; the default rounds already weigh that against the noise that more rounds would need.
+    /// Assesses the convergence of a run. With noise the curve rises to the end whatever the number of rounds, because
+    /// each round spends more of the budget; the default rounds already weigh that against the noise that more rounds
+    /// would need.
     pub fn from_run(curve: &[CurvePoint], run: Circumstances) -> Self {
         match run {
             Circumstances { stopped_early: true, .. }
@@ -62,7 +63,7 @@ impl Ending {
         }
     }
 
-    /// That of a learning curve, by the measurements of its last half, at least the last five.
+    /// Assesses a learning curve by its second half, or at least its last five points.
     pub fn of(curve: &[CurvePoint]) -> Self {
         Self::with_thresholds(curve, WORTH, WORTH)
     }
@@ -87,10 +88,9 @@ impl Ending {
     }
 }
 
-/// How far values by round rise, unless that may be chance, by the test of Mann (1945) and Kendall (1975): of how many pairs is
-/// the later value the larger one, and how likely is it that as many are where the order is chance? How far it is follows from
-/// the median slope of the pairs (Sen 1968), which few outliers cannot move. Where a curve nears its limit like one over the
-/// rounds, as much is still to be gained.
+/// Returns the total increase of `values` if the Mann-Kendall test finds a significant upward trend (Mann 1945, Kendall
+/// 1975). The size comes from the median pairwise slope (Sen 1968), which is robust to outliers. If a curve approaches
+/// its limit as `1 / rounds`, the same amount remains to be gained.
 fn rise(values: &[(u32, f64)]) -> Option<f64> {
     let (mut falls, mut slopes) = (0, Vec::new());
     for (at, (round, one)) in values.iter().enumerate() {
@@ -105,9 +105,9 @@ fn rise(values: &[(u32, f64)]) -> Option<f64> {
     (chance(values.len(), falls) <= LEVEL).then_some(slope * f64::from(rounds))
 }
 
-/// Share of all orders of so many different values in which at most this many pairs are out of order.
+/// Returns the fraction of permutations of `values` distinct values with at most `inversions` inversions.
 fn chance(values: usize, wrong: usize) -> f64 {
-    // How likely each number of such pairs is: a further value has any place among the others.
+    // Build the distribution of inversion counts by inserting each value at a uniformly random position.
     let mut likely = BTreeMap::from([(0, 1.0)]);
     for before in 1..values {
         let mut next = BTreeMap::new();
@@ -150,17 +150,17 @@ mod tests {
 
     #[test]
     fn a_loss_that_falls_through_its_noise_is_told_from_one_that_scatters() {
-        // Differs from round to round, and knows nothing of time.
+        // Noise that varies between rounds but has no trend.
         let noise = |round: f64| 0.01 * ((round * 0.618_034).fract() - 0.5);
         assert_eq!(ending(|round| 0.5 + noise(round)), Ending::Settled);
-        // Half of what is still to be learned is learned in the second half.
+        // The loss still falls substantially in the second half of training.
         let Ending::StillLearning(Gain::Loss(part)) =
             ending(|round| 0.5 + 2.0 / round + noise(round))
         else {
             panic!("it falls")
         };
         assert!((0.05..0.15).contains(&part), "{part}");
-        // For ever, but by nothing that matters.
+        // The loss keeps falling, but only negligibly.
         assert_eq!(ending(|round| 0.5 + 0.01 / round), Ending::Settled);
         assert_eq!(ending(|round| 0.5 + round), Ending::Settled);
         assert_eq!(Ending::of(&[]), Ending::Unknown);
@@ -184,7 +184,7 @@ mod tests {
         assert!(!ending(0.003, true, true));
     }
 
-    /// As with 40 short steps on car crashes of which 4 % were deadly.
+    /// Models a run of 40 small steps on car crash data with 4 % fatal outcomes.
     #[test]
     fn a_model_that_still_learns_to_tell_records_apart_has_not_settled() {
         let of = |auc: fn(f64) -> f64| {

@@ -1,7 +1,7 @@
 //! Reduces a model's chat template to the fixed texts of a job.
 //!
-//! The template runs here, and never at an agency. It is rendered for sample conversations whose messages are markers, and
-//! what it writes between the markers becomes part of the job, where everybody can read it.
+//! The template runs here, and never at an agency. It is rendered for sample conversations whose messages are markers,
+//! and what it writes between the markers becomes part of the job, where every party can read it.
 
 use std::path::Path;
 
@@ -66,12 +66,12 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
     }
     let prompt = text.get("prompt").and_then(Value::as_str);
     let prompt = prompt
-        .ok_or("data.text.chat: a template needs a question: say which in data.text.prompt")?;
+        .ok_or("data.text.chat: a template needs a question: set it in data.text.prompt")?;
     let prompt = match Template::from_folder(folder)? {
         Some(template) => {
             let gaps = gaps(&template, &[User, Assistant]).map_err(about_template)?;
             let prompt = format!("{}{prompt}{}", escaped(&gaps[0]), escaped(&gaps[1]));
-            // Nobody waits for the line feed that usually follows the end marker.
+            // Generation stops at the end marker, so drop the line feed that usually follows it.
             text.entry("end").or_insert(gaps[2].trim_end().into());
             prompt
         }
@@ -88,7 +88,7 @@ fn about_template(problem: String) -> String {
     format!("its chat template {problem}")
 }
 
-/// Braces as a prompt has them where they are text.
+/// Escapes literal braces for use in a prompt template.
 fn escaped(text: &str) -> String {
     text.replace('{', "{{").replace('}', "}}")
 }
@@ -97,7 +97,7 @@ fn sample(roles: &[ChatRole]) -> Vec<(ChatRole, &'static str)> {
     roles.iter().copied().zip(MARKERS).collect()
 }
 
-/// What the template writes before each message of a sample conversation, and last what it writes after the final one.
+/// Returns the template's text before each message of a sample conversation, followed by its text after the last one.
 fn gaps(template: &Template, roles: &[ChatRole]) -> Result<Vec<String>, String> {
     let written = template.render(&sample(roles)).map_err(|error| format!("fails: {error:#}"))?;
     let (mut gaps, mut rest) = (Vec::new(), written.as_str());

@@ -1,6 +1,6 @@
-//! Encoders of BERT's kinds: what a job has to say of one, from its `config.json`.
+//! Derives the job settings of a BERT-style encoder from its `config.json`.
 //!
-//! The job knows the base by its hash, as agencies with older software do. Knows no decoder.
+//! The job identifies the base by its hash, which older nodes also understand. Decoders are handled elsewhere.
 
 use serde_json::Value as Json;
 use toml::{Table, Value};
@@ -8,7 +8,7 @@ use tributary_data::assets::file_sha256;
 use tributary_hub_client::{Model, WEIGHTS, weights};
 use tributary_job::family::{EncoderKind, Origin};
 
-/// What a job calls a size, and what files of BERT's and DistilBERT's kind call it.
+/// Each size's key in a job, with its keys in BERT and DistilBERT configurations.
 const SIZES: [(&str, [&str; 2]); 6] = [
     ("layers", ["num_hidden_layers", "n_layers"]),
     ("width", ["hidden_size", "dim"]),
@@ -28,20 +28,20 @@ pub(super) fn kind(config: &Json) -> Option<EncoderKind> {
     }
 }
 
-/// Refuses what is not computed here.
+/// Rejects configurations that the built-in encoder does not implement.
 pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
     for (field, known) in
         [("hidden_act", "gelu"), ("activation", "gelu"), ("position_embedding_type", "absolute")]
     {
         match config.get(field).and_then(Json::as_str) {
             Some(found) if found != known => {
-                return Err(format!("its {field} is {found:?}; known is {known:?}"));
+                return Err(format!("its {field} is {found:?}; supported: {known:?}"));
             }
             _ => {}
         }
     }
     let number = |field: &str, known: f64| match config.get(field).and_then(Json::as_f64) {
-        Some(found) if found != known => Err(format!("its {field} is {found}; known is {known}")),
+        Some(found) if found != known => Err(format!("its {field} is {found}; supported: {known}")),
         _ => Ok(()),
     };
     number("layer_norm_eps", kind.epsilon())?;
@@ -55,14 +55,14 @@ pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
     }
 }
 
-/// What is trained where a job says nothing of it: adapters on the last block, which take a few seconds a round, and where
-/// there is noise the head alone. With 2,700 texts at epsilon 4 that is worth 0.1 of AUC (`accuracy.md`).
+/// Sets the default trainable parameters: adapters on the last block, which take a few seconds per round, or only the
+/// head if there is noise. With 2,700 texts at epsilon 4, this choice gains 0.1 AUC (`accuracy.md`).
 pub(super) fn usual_adapters(section: &mut Table, is_private: bool) {
     let usual = || Table::from_iter([("layers".to_owned(), i64::from(!is_private).into())]).into();
     section.entry("lora").or_insert_with(usual);
 }
 
-/// Completes a job's section `model`; says what was found.
+/// Completes a job's `model` section, and returns a description of the base.
 pub(super) fn describe(
     section: &mut Table,
     model: &Model,
@@ -96,7 +96,7 @@ pub(super) fn describe(
     if !kind.is_bert() {
         section.insert("kind".into(), written(Value::try_from(kind))?);
     }
-    // A folder may be called as a model on the hub is.
+    // Record an origin only for hub models, since a local folder may have a hub model's name.
     if let Some(revision) = &model.revision {
         let (revision, licence) = (Some(revision.clone()), model.licence.clone());
         let origin = Origin { name: name.to_owned(), revision, licence, bytes };

@@ -1,7 +1,7 @@
-//! What stands behind the name of a pretrained model: files with their hashes, sizes and choices, a tokenizer, a way to ask.
+//! Resolves the name of a pretrained model to its files and hashes, architecture, tokenizer and prompt format.
 //!
-//! A researcher names a model as people do. Once, on this machine, that becomes what every party of a job checks; nobody types
-//! a hash or a size. Knows files and the job's own text, no records and no federation.
+//! A researcher gives only the model's usual name. It is resolved once, on this machine, into the values that every
+//! party verifies, so no hash or size is typed by hand. This module reads only model files and the job's text.
 
 mod chat;
 mod encoder;
@@ -25,41 +25,41 @@ use tributary_job::family::transformers::Task;
 
 use tributary_federation::error::{SimulationError, read_text};
 
-/// Tokens that a model sees at a time, if the job does not say.
+/// Default context length in tokens.
 const CONTEXT: u32 = 256;
 
-/// The same for conversations, which have several turns and often a system prompt.
+/// Default context length for conversations, which have several turns and often a system prompt.
 const CONVERSATION_CONTEXT: u32 = 512;
 
-/// Rank of adapters, if the job does not say; and where a decoder learns with noise, which grows with every number that is
-/// trained.
+/// Default adapter rank: in general, and for a decoder trained with noise, whose norm grows with the number of trained
+/// parameters.
 const RANK: [i64; 2] = [8, 1];
 
-/// A job whose base has been found.
+/// A job whose base model has been resolved.
 #[derive(Debug)]
 pub struct Found {
     /// The whole job, in TOML.
     pub text: String,
     /// The folder with the base's files.
     pub folder: PathBuf,
-    /// What was found, in words.
+    /// A description of the base model.
     pub told: String,
 }
 
-/// Finds the base that a job file names, fetching it if need be, and completes the job's text. `None` where there is no base, or
-/// the job knows it by its hash alone.
+/// Resolves a job's base model, downloading it if necessary, and completes the job's text. Returns `None` if the job
+/// has no base or names it only by hash.
 ///
 /// # Errors
-/// A model that cannot be had or is of a kind that is not known here, with what to do.
+/// If the model is unavailable or unsupported. The message gives the remedy.
 pub fn find(job: &Path, tell: &mut dyn FnMut(&str)) -> Result<Option<Found>, SimulationError> {
     let text = read_text(job)?;
     let refuse = |problem: String| SimulationError::Job { path: job.to_owned(), problem };
-    // What is wrong with the file itself is said by whoever reads it as a job.
+    // The job parser reports syntax errors later.
     let Ok(mut table) = toml::from_str::<Table>(&text) else { return Ok(None) };
     let beside = job.parent().unwrap_or(Path::new("."));
     if let Some(base) = network::base(&table) {
         let folder = network::folder(&base, beside, tell).map_err(refuse)?;
-        let told = format!("{}: the weights that the network begins with", base.name);
+        let told = format!("{}: the network's initial weights", base.name);
         return Ok(Some(Found { text, folder, told }));
     }
     let Some(name) = name_of_base(&table).map(str::to_owned) else { return Ok(None) };
@@ -68,7 +68,7 @@ pub fn find(job: &Path, tell: &mut dyn FnMut(&str)) -> Result<Option<Found>, Sim
     let pinned = table.get("model").and_then(|model| model.get("resolved"));
     let revision = pinned.and_then(|pinned| pinned.get("revision")?.as_str());
     let inspector = transformers::Inspector::new(&table);
-    // Before any weights are fetched. A pinned job has been described already.
+    // Check support before downloading any weights. A pinned job has already been checked.
     let is_known = |config: &Json| {
         if pinned.is_none() && inspector.is_needed(config) {
             inspector.describe(config)?;
@@ -83,7 +83,7 @@ pub fn find(job: &Path, tell: &mut dyn FnMut(&str)) -> Result<Option<Found>, Sim
     Ok(Some(Found { text, folder: model.folder, told: format!("{name}: {told}") }))
 }
 
-/// What an earlier `simulate pin` has written into a job's section `model`.
+/// Reads the values that an earlier `simulate pin` wrote to the job's `model` section.
 fn pinned<T: serde::de::DeserializeOwned>(section: &Table) -> Result<Option<T>, String> {
     let read = section.get("resolved").map(|resolved| resolved.clone().try_into());
     read.transpose().map_err(|e| format!("model.resolved: {e}"))
@@ -103,10 +103,10 @@ fn check_pinned(pinned: &[PublicFile], found: &[PublicFile], folder: &Path) -> R
     ))
 }
 
-/// The folder with the files of a base that a model names, at the commit that it was trained on.
+/// Returns the folder with a model's base files, at the commit on which it was trained.
 ///
 /// # Errors
-/// If it cannot be had.
+/// If the base is unavailable.
 pub fn folder_of(base: BaseFiles<'_>) -> Result<PathBuf, String> {
     let base = (base.name.as_str(), base.revision.as_deref());
     let found = tributary_hub_client::find(base, &store(), &|_| Ok(()), &mut |text| {
@@ -115,21 +115,21 @@ pub fn folder_of(base: BaseFiles<'_>) -> Result<PathBuf, String> {
     found.map(|model| model.folder).map_err(|error| error.to_string())
 }
 
-/// The name of a job's base; nothing of one that is a hash.
+/// Returns the name of a job's base, or `None` if it is a hash.
 fn name_of_base(job: &Table) -> Option<&str> {
     let base = job.get("model")?.as_table()?.get("base")?.as_str()?;
     let is_hash = base.len() == 64 && base.bytes().all(|byte| byte.is_ascii_hexdigit());
     (!is_hash).then_some(base)
 }
 
-/// Where models are kept that were fetched here.
+/// Returns the cache folder for downloaded models.
 fn store() -> PathBuf {
     let named = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let cache = named("XDG_CACHE_HOME").or_else(|| Some(named("HOME")?.join(".cache")));
     cache.unwrap_or_else(std::env::temp_dir).join("tributary").join("models")
 }
 
-/// Completes a job that says what it is about; says what was found.
+/// Fills in the job settings that follow from its base model, and returns a description of the base.
 fn complete(
     job: &mut Table,
     model: &Model,
@@ -166,7 +166,7 @@ fn complete(
         choose_optimiser(job);
         return Ok(told);
     }
-    // Of an encoder fewer than its table has.
+    // An encoder may have fewer usable positions than its embedding table.
     let positions = base.as_ref().map(transformers::max_context);
     let positions =
         positions.or(section.get("positions").and_then(Value::as_integer)).or_else(|| {
@@ -176,7 +176,7 @@ fn complete(
     let data = job.entry("data").or_insert_with(|| Table::new().into());
     let text =
         data.as_table_mut().and_then(|data| data.get_mut("text")).and_then(Value::as_table_mut);
-    let text = text.ok_or("needs texts: say which column in data.text")?;
+    let text = text.ok_or("needs texts: specify the column in data.text")?;
     let usual = if text.contains_key("messages") { CONVERSATION_CONTEXT } else { CONTEXT };
     let context = i64::from(usual).min(positions.unwrap_or(i64::MAX));
     text.entry("context").or_insert(context.into());
@@ -221,7 +221,7 @@ fn tokenizer(path: &Path, tokens: u32) -> Result<Table, String> {
     ]))
 }
 
-/// Adapters learn by Adam, also where a job says the learning rate itself.
+/// Selects Adam for adapters if the job sets a learning rate but no optimiser.
 fn choose_optimiser(job: &mut Table) {
     let layers = job.get("model").and_then(|model| model.get("lora")?.get("layers")?.as_integer());
     if layers == Some(0) {
@@ -236,7 +236,7 @@ fn choose_optimiser(job: &mut Table) {
     }
 }
 
-/// Adapters as the job has them, with what it leaves out.
+/// Fills in the defaults of the job's LoRA settings.
 fn adapters(section: &mut Table, usual: i64) -> Result<(), String> {
     let lora = section.entry("lora").or_insert_with(|| Table::new().into());
     let lora = lora.as_table_mut().ok_or("model.lora: a section, such as { rank = 8 }")?;

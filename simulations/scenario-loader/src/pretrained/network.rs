@@ -1,4 +1,4 @@
-//! The file that a researcher's own network begins with: `tributary.export` has written its hash into the job.
+//! Locates the initial weights of a researcher's own network, whose hash `tributary.export` wrote into the job.
 
 use std::path::{Path, PathBuf};
 
@@ -6,17 +6,17 @@ use toml::Table;
 use tributary_hub_client::{Client, cached_file, is_name};
 use tributary_job::family::graph::GraphBase;
 
-/// What a job's own network begins with; nothing of another model, and of a section that is not right, which the job's reader
-/// names.
+/// Returns the base of a job's own network. Returns `None` for other models, and for an invalid section, which the job
+/// parser reports.
 pub(super) fn base(job: &Table) -> Option<GraphBase> {
     let base = job.get("model")?.get("base")?;
     base.is_table().then(|| base.clone().try_into().ok()).flatten()
 }
 
-/// The folder with its file: beside the job, in the usual cache, or fetched from the model hub now.
+/// Returns the folder with the base's file: beside the job, in the hub's cache, or newly downloaded.
 ///
 /// # Errors
-/// What cannot be had, and what to do.
+/// If the file is unavailable. The message gives the remedy.
 pub(super) fn folder(
     base: &GraphBase,
     beside: &Path,
@@ -29,7 +29,7 @@ pub(super) fn folder(
     }
     let Some(revision) = base.revision.as_deref().filter(|_| is_name(name)) else {
         return Err(format!(
-            "model.base: there is no {} in {name}, which is no model of the hub: put it there",
+            "model.base: there is no {} in {name}, which is not a model on the hub: put it there",
             file.name
         ));
     };

@@ -1,4 +1,4 @@
-//! Jobs that name a base become jobs that everybody can check.
+//! Tests that a job which names a base is resolved to one that every party can verify.
 
 use tributary_data::language::byte_pairs::learn;
 use tributary_job::JobSpec;

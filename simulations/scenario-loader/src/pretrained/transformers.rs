@@ -104,7 +104,7 @@ fn run_describe(program: &Path, config: &Json, has_label: bool) -> Result<Archit
     command.arg("describe").args(has_label.then_some("--labels"));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(failed)?;
-    // A program that ends without reading says why below.
+    // If the program exits without reading, its error is reported below.
     let _ = child.stdin.take().map(|mut input| input.write_all(config.to_string().as_bytes()));
     let output = child.wait_with_output().map_err(failed)?;
     if !output.status.success() {
@@ -115,7 +115,7 @@ fn run_describe(program: &Path, config: &Json, has_label: bool) -> Result<Archit
         );
     }
     serde_json::from_slice(&output.stdout).map_err(|error| {
-        format!("{} is of another version than this program: {error}", program.display())
+        format!("{} has a different version from this program: {error}", program.display())
     })
 }
 

@@ -1,8 +1,8 @@
-//! The privacy calculator: of epsilon, noise, sampling rate and rounds three are given and the fourth
-//! follows; with a federation, epsilon against the four adversaries and the bits of a lane.
+//! The privacy calculator. Given three of epsilon, noise multiplier, sampling rate and rounds, it computes the fourth.
+//! For a federation it adds epsilon against the four adversaries, and the lane width.
 //!
-//! Knows no job, file or data. Bounds come from the Renyi accountant, but for the noise that a federation takes for an
-//! epsilon, which a job would have; what is called an estimate is never charged.
+//! It uses no job, file or data. Bounds come from the Renyi accountant, except that a federation's noise for a target
+//! epsilon is calibrated as for a job. Estimates are never charged.
 
 mod table;
 mod text;
@@ -17,15 +17,15 @@ pub use table::{Sweep, SweepRow};
 
 use tributary_federation::error::SimulationError;
 
-/// Hard cap on the units in a node's batch that is assumed: it decides the width of a lane.
+/// Assumed maximum number of privacy units in a node's batch, which determines the lane width.
 const ASSUMED_UNITS: u64 = 10_000;
-/// Rounding in a node's sum that is assumed, as in a job.
+/// Assumed floating-point error of a node's sum, as in a job.
 const FLOAT_ERROR: f64 = 1e-6;
 
-/// What its rounds release.
+/// The kind of release that is accounted.
 const KIND: &str = "training";
 
-/// What is given; exactly three of the first four.
+/// The calculator's inputs. Exactly three of the first four must be set.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Question {
     /// Epsilon of all rounds.
@@ -38,7 +38,7 @@ pub struct Question {
     pub rounds: Option<u32>,
     /// Delta of all rounds.
     pub delta: f64,
-    /// Who takes part; without it the noise is one central share.
+    /// The federation. Without one, the noise is a single central share.
     pub federation: Option<Federation>,
 }
 
@@ -47,7 +47,7 @@ pub struct Question {
 pub struct Federation {
     /// Nodes n.
     pub nodes: u16,
-    /// Smallest survivor set that is opened.
+    /// Minimum number of survivors whose sum is unmasked.
     pub min_survivors: u16,
     /// Colluding nodes tolerated; at least one is assumed.
     pub colluders: u16,
@@ -55,7 +55,7 @@ pub struct Federation {
     pub dimension: usize,
 }
 
-/// The four quantities, all known, and what they mean.
+/// The calculator's results: all four quantities and the values derived from them.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Answer {
     /// Which of the four was calculated.
@@ -68,7 +68,7 @@ pub struct Answer {
     pub rounds: u32,
     /// Delta.
     pub delta: f64,
-    /// Epsilon, upper bound; with a federation the one in the book.
+    /// Upper bound on epsilon. For a federation, this is the value charged to the budget ledger.
     pub epsilon_bound: f64,
     /// Renyi order that gave the bound; 0 where loss distributions did.
     pub order: u32,
@@ -76,18 +76,18 @@ pub struct Answer {
     pub epsilon_estimate: Option<f64>,
     /// The four adversaries, if there is a federation.
     pub adversaries: Vec<AdversaryBound>,
-    /// What a vector takes in wide encoding, if there is a federation.
+    /// The size of a vector in wide encoding, if there is a federation.
     pub lanes: Option<Lanes>,
     /// Bytes against noise of every encoding, if there is a federation.
     pub encodings: Vec<Encoding>,
 }
 
-/// What holds against one adversary.
+/// The privacy guarantee against one adversary.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct AdversaryBound {
-    /// Who looks.
+    /// The adversary.
     pub adversary: Adversary,
-    /// Noise shares that it does not know.
+    /// Number of noise shares unknown to the adversary.
     pub honest_shares: u16,
     /// Upper bound; absent if none can be stated.
     pub epsilon_bound: Option<f64>,
@@ -104,11 +104,11 @@ pub struct Encoding {
     pub bits: u8,
     /// Bytes of a node's vector and round, packed.
     pub vector_bytes: u64,
-    /// Noise over what it would be if nothing were rounded.
+    /// Noise relative to an encoding without rounding.
     pub relative_noise: f64,
 }
 
-/// What a vector takes on the wire in wide encoding.
+/// The wire size of a vector in wide encoding.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Lanes {
     /// Parameters.
@@ -124,7 +124,7 @@ pub struct Lanes {
 }
 
 impl Question {
-    /// Calculates what is not given.
+    /// Calculates the missing quantity.
     ///
     /// # Errors
     /// If not exactly three of the four are given, or a number is outside its domain; the message
@@ -136,7 +136,8 @@ impl Question {
     fn solve(&self) -> Result<Answer, Failure> {
         let none = RdpCurve::zero();
         let delta = self.delta;
-        // Jobs that name an epsilon have it from the distribution of their loss, and those that name their noise do not.
+        // As in jobs, a target epsilon uses privacy loss distributions, and a given noise multiplier uses the Renyi
+        // accountant.
         let accountant = match self.noise_multiplier {
             None => Accountant::Losses,
             Some(_) => Accountant::Renyi,
@@ -290,7 +291,7 @@ impl Federation {
     }
 }
 
-/// Why there is no answer: in the accountant's words, or in ours.
+/// An error from the accountant or from input validation.
 type Failure = Box<dyn std::error::Error>;
 
 #[cfg(test)]

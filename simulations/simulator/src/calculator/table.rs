@@ -39,8 +39,8 @@ pub struct SweepRow {
 }
 
 impl Sweep {
-    /// The sweep of a question: its sampling rate and delta, its rounds (half, once, twice) or 100,
-    /// 300, 1000, and epsilon 0.5 to 8.
+    /// Computes the table for epsilon 0.5 to 8 at the given sampling rate and delta. It uses half, once and twice the
+    /// given rounds, or 100, 300 and 1000.
     ///
     /// # Errors
     /// If a sampling rate is missing or a number is outside its domain.
@@ -58,7 +58,7 @@ impl Sweep {
             Some(t) => [t.div_ceil(2), t, t.saturating_mul(2)],
             None => ROUNDS,
         };
-        // What is wrong with the other numbers is said once, not in every line.
+        // Validate the other inputs once, rather than in every row.
         let probe = Question { noise_multiplier: Some(1.0), rounds: Some(1), ..question.clone() };
         let federation = None;
         Question { federation, ..probe }.answer()?;

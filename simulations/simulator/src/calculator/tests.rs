@@ -1,4 +1,4 @@
-//! Each unknown, the documented example, refusals.
+//! Tests of solving for each unknown, of the documented example, and of invalid inputs.
 
 use super::*;
 
@@ -46,7 +46,7 @@ fn four_adversaries_and_the_width_of_a_lane() {
     assert!(answer.to_string().contains("bytes against noise"));
     let target = Question { epsilon: Some(2.0), noise_multiplier: None, ..question() };
     let met = Question { federation: federation(), ..target }.answer().unwrap();
-    // A new budget of that epsilon holds it, and counts a little more than is spent.
+    // The job fits a new budget of that epsilon, whose accounting is slightly conservative.
     assert!(met.epsilon_bound <= 2.0 && met.epsilon_bound > 1.9, "{}", met.epsilon_bound);
 }
 

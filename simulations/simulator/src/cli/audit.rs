@@ -34,7 +34,7 @@ pub struct AuditArgs {
     /// Declared records of each agency, in the order of the job [default: 10,000 each].
     #[arg(long, value_name = "N1,N2,..", value_delimiter = ',', requires = "job")]
     pub declared: Vec<u64>,
-    /// Audit the job with its vectors in compact encoding, at so many integer units per
+    /// Audit the job with its vectors in compact encoding, at this many integer units per
     /// root-mean-square coordinate [4 if none is named]. The built-in job is audited in both encodings.
     #[arg(long, value_name = "RESOLUTION", num_args = 0..=1, default_missing_value = "4")]
     pub compact: Option<f64>,
@@ -47,11 +47,11 @@ pub struct AuditArgs {
     /// Seed of every random choice; the same seed gives the same report.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// Who computes gradients.
+    /// The trainer that computes gradients.
     #[arg(long, value_enum, default_value = "reference")]
     pub trainer: TrainerKind,
-    /// Audit a pipeline that is broken on purpose instead, to see what a failure looks like. Faults of
-    /// the compact encoding are shown in it.
+    /// Audit a deliberately broken pipeline instead, to see what a failure looks like. A fault of compact encoding
+    /// turns that encoding on.
     #[arg(long, value_enum, value_name = "NAME")]
     pub mutant: Option<Mutant>,
     /// A privacy statement of the job: a copy with the lower bound in it is written beside it, as

@@ -1,4 +1,4 @@
-//! The command line of `simulate`, with help worth reading.
+//! The command line of `simulate` and its help texts.
 
 mod analysis;
 mod audit;
@@ -28,14 +28,13 @@ use crate::progress::Form;
 pub use audit::AuditArgs;
 pub use tables::TablesArgs;
 
-const EXIT_CODES: &str = "\
-Exit codes:
+const EXIT_CODES: &str = "Exit codes:
   0  done, and everything that was checked holds
   1  something is missing, wrong or failed; the message says what to do
   2  the command line is wrong
   3  evidence was refused: changed, incomplete or of another job
 
-SIMULATE_LOG=info shows what nodes and coordinator say (debug: everything).";
+SIMULATE_LOG=info shows the logs of nodes and coordinator (debug: everything).";
 
 /// Runs whole federations in one process, and checks and reports on runs, real or simulated.
 #[derive(Debug, Parser)]
@@ -45,28 +44,27 @@ pub struct Cli {
     pub command: Command,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run a scenario: the whole federation in this process, then everything that `simulate finish` does.
+    /// Simulate a scenario's whole federation in this process, then write its results as `simulate finish` does.
     ///
-    /// The same coordinator, node engine, trainer and accountant as the daemons, without network
-    /// and with virtual time. The same seed gives the same model, byte for byte. The noise of a
-    /// simulation follows from its seed and protects nobody.
+    /// Uses the same coordinator, node engine, trainer and accountant as the daemons, without a network and in virtual
+    /// time. The same seed gives the same model, byte for byte. The noise of a simulation is derived from its seed and
+    /// protects nobody.
     ///
-    /// Writes to OUT: run/ (the evidence), model.safetensors, summary.json,
-    /// privacy-statement.json, rounds.jsonl, report.html. Replaces what an earlier run has written
-    /// there, and nothing else.
+    /// Writes to OUT: run/ (the evidence), model.safetensors, summary.json, privacy-statement.json, rounds.jsonl,
+    /// report.html. Only the files of an earlier run are replaced.
     ///
-    /// A run that was stopped, also by kill -9 or a power failure, goes on where it was when the same command is given
-    /// again, and comes to the same bits. With another job, scenario or table it begins anew.
+    /// To resume an interrupted run, even after kill -9 or a power failure, repeat the command: the result is
+    /// bit-identical. If the job, scenario or tables have changed, the run restarts.
     #[command(after_help = RUN_EXAMPLE)]
     Run(RunArgs),
     /// Write a job and a scenario from a table of your own.
     ///
-    /// Looks at every column: what the target is, which others a model can read, their bounds and values. Columns that are
-    /// left out stand in the job with the reason. Rounds, learning rate and the like follow from epsilon, the records and
-    /// the model. Both files are ordinary ones: change what you like.
+    /// Inspects every column to determine the kind of target, the usable features, and their bounds and values. The job
+    /// lists omitted columns with the reason. Rounds, learning rate and other hyperparameters are derived from epsilon,
+    /// the records and the model. You can edit both files.
     #[command(after_help = NEW_EXAMPLE)]
     New(Box<tributary_drafting::Options>),
     /// Train one model across ten airlines with privacy, and write the report: a first look, in about a minute.
@@ -84,19 +82,18 @@ pub enum Command {
     },
     /// Evaluate a run that `aggregator job export` wrote, and write the results and the report.
     ///
-    /// Verifies the evidence first, measures the model on DATA/test.csv as it learned, trains the
-    /// comparisons without privacy (all data pooled, and each agency alone), and states the
-    /// privacy that was spent.
+    /// Verifies the evidence, measures the learning curve on DATA/test.csv, trains the baselines without privacy (all
+    /// data pooled, and each agency alone), and writes the privacy statement.
     Finish(FinishArgs),
     /// Recompute everything in a run's evidence, or verify a signed release.
     ///
-    /// Of a run: record, certificates, states, statement, model. Of a release, as `aggregator model release` writes it:
-    /// every file against the signature, that all of them speak of the same job, and whose key has signed them. A line
-    /// for each thing that is wrong, and exit code 1.
+    /// For a run, checks the job log, certificates, states, privacy statement and model. For a release from
+    /// `aggregator model release`, checks every file against the signature, that all files describe the same job, and
+    /// the signing key. Each defect of a release is printed on one line, and the exit code is 1.
     ///
-    /// Needs no data and no connection, and with evidence no trust in whoever wrote the files: only the job hash that it
-    /// prints has to be compared with the one that the agencies approved. Without evidence a release is as true as the
-    /// aggregator that signed it.
+    /// Needs no data and no connection. With evidence, you need not trust the author of the files: just compare the
+    /// printed job hash with the one that the agencies approved. Without evidence, a release is only as trustworthy as
+    /// the aggregator that signed it.
     #[command(after_help = VERIFY_EXAMPLES)]
     Verify(VerifyArgs),
     /// Convert a file of SAS, Stata or SPSS to Parquet or CSV, which the other commands read.
@@ -104,19 +101,18 @@ pub enum Command {
     /// Value labels replace their codes, dates become dates, and special and user-defined missing values become missing.
     /// Needs Python with the package pyreadstat (`pip install pyreadstat`).
     Convert(tributary_convert::Options),
-    /// Predict with a released model: a line for each row of a table.
+    /// Predict with a released model: one line for each row of a table.
     ///
-    /// The probability of the positive value, or one for each class; of a time to an event, that it comes by the end of
-    /// the last interval. Rows are read as each agency reads its own and predicted as a run is measured, on this machine
-    /// alone. Where a simulation has left the model, tables are taken to be written like its own, unless options say
-    /// otherwise.
+    /// Writes the probability of the positive value, one probability per class, or the probability of the event by the
+    /// end of the last interval. Runs locally, with the code that agencies use to read rows and that evaluates a run.
+    /// For a model from a simulation, the table's format defaults to that of the simulation's tables.
     #[command(after_help = PREDICT_EXAMPLES)]
     Predict(Trained<prediction::Options>),
-    /// Find what the name of a pretrained model stands for, and write the job with it.
+    /// Resolve the name of a pretrained model, and write the job with its files pinned.
     ///
-    /// `base = "distilbert/distilgpt2"`, or a folder, becomes files with their hashes, sizes and choices that every party
-    /// checks. The model is fetched if it is neither in a folder nor in the usual cache. `run` does this by itself; a job for
-    /// real agencies needs it before `aggregator job submit`.
+    /// Expands `base = "distilbert/distilgpt2"`, or a folder, into the file hashes, sizes and architecture settings
+    /// that every party checks. The model is downloaded if it is neither in a folder nor cached. `run` does this
+    /// automatically; a job for real agencies needs it before `aggregator job submit`.
     #[command(alias = "resolve")]
     Pin {
         /// The job.
@@ -126,11 +122,11 @@ pub enum Command {
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
     },
-    /// Let a released language model write, and its base beside it.
+    /// Generate text with a released language model, and with its base model for comparison.
     ///
-    /// The answer to a question, asked as the model was trained to be asked, or how a text goes on.
+    /// Answers a question in the prompt format used for training, or continues a text.
     Generate(Trained<generate::Options>),
-    /// Draw report.html again from summary.json and rounds.jsonl.
+    /// Regenerate report.html from summary.json and rounds.jsonl.
     Report {
         /// Results folder.
         #[arg(long, value_name = "DIR")]
@@ -151,11 +147,11 @@ pub enum Command {
     /// as many virtual agencies, of which the expected share drops out midway.
     #[command(after_help = SECAGG_EXAMPLES)]
     Secagg(SecaggArgs),
-    /// Ask the tables of many agencies a question in SQL, as if each stayed at its agency.
+    /// Run an SQL query over the tables of many agencies, as if each table stayed at its agency.
     ///
     /// DATADIR/AGENCY/NAME.csv (or .parquet, .jsonl) is table NAME of one virtual agency. Counting, rounding, noise and
-    /// intervals are those of real agencies; small groups are merged. Bounds and values of columns are read from
-    /// the tables here: a question to real agencies takes them from what is publicly known.
+    /// intervals are the same as at real agencies; small groups are merged. Column bounds and values are read from the
+    /// tables here, whereas a query to real agencies uses public ones.
     #[command(after_help = QUERY_EXAMPLES)]
     Query(QueryArgs),
     /// Fit a regression with standard errors: linear, logistic, Poisson or Cox.
@@ -180,9 +176,9 @@ pub enum Command {
     Audit(AuditArgs),
     /// Run a scenario over several seeds, with every combination of the values that it lists, and compare.
     ///
-    /// The file is a scenario as `run` takes it, with lists in `[[vary]]`: modes, epsilons, algorithms, numbers of agencies,
-    /// any setting of the job, or of the scenario's partition, participation, attacks and defence. Writes tables for
-    /// people and programs, and plots, to OUT. Finished cells are kept: a sweep that was stopped goes on where it was.
+    /// The file is a scenario as `run` takes it, with lists in `[[vary]]`: modes, epsilons, algorithms, numbers of
+    /// agencies, any setting of the job, or of the scenario's partition, participation, attacks and defence. Writes
+    /// tables for people and programs, and plots, to OUT. Finished cells are saved, so an interrupted sweep resumes.
     ///
     /// With --slurm or --kubernetes a cluster runs it.
     #[command(alias = "experiment", after_help = SWEEP_EXAMPLE)]
@@ -190,7 +186,7 @@ pub enum Command {
     /// Measure accuracy against epsilon on real data, in every privacy mode.
     ///
     /// Prepares tables from public files, runs whole federations on them, and writes utility.json,
-    /// utility.md and a plot of each problem to OUT. A run that was stopped goes on where it was.
+    /// utility.md and a plot of each problem to OUT. An interrupted run resumes.
     #[command(hide = true)]
     Utility(Trained<utility::Options>),
     /// Fine-tune a sentence encoder across 41 federal agencies: which uses of AI affect rights or safety?
@@ -200,11 +196,10 @@ pub enum Command {
     /// travel; the encoder stays where it is.
     #[command(hide = true)]
     Inventory(Trained<inventory::Options>),
-    /// Train a character model on real text: pooled, federated, and with speakers hidden.
+    /// Train a character model on real text: pooled, federated, and with speaker-level privacy.
     ///
-    /// Prepares tables from the public file of Shakespeare's plays, runs whole federations on them, and
-    /// writes language.json, language.md and a plot to OUT. Takes hours; a run that was stopped goes
-    /// on where it was.
+    /// Prepares tables from the public file of Shakespeare's plays, runs whole federations on them, and writes
+    /// language.json, language.md and a plot to OUT. Takes hours; an interrupted run resumes.
     #[command(hide = true)]
     Language(Trained<language::Options>),
     /// Train a tokenizer on texts that a released language model generates, for the next job.
@@ -218,17 +213,17 @@ pub enum Command {
         /// The shell.
         shell: Shell,
     },
-    /// Become the trainer program, as a simulation on this machine starts it: the workers of a cluster do.
+    /// Replace this process with the trainer program, as a local simulation would start it. Cluster workers use this.
     #[command(hide = true)]
     Trainer {
-        /// What it may use, as its greeting says it.
+        /// The compute settings, in the format of the trainer's handshake.
         #[arg(value_name = "JSON", value_parser = compute)]
         compute: Compute,
     },
     /// Write the manual pages of all commands into a folder.
     #[command(hide = true)]
     Man {
-        /// The folder, which must be there.
+        /// The folder, which must exist.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
@@ -252,11 +247,10 @@ impl Command {
     }
 }
 
-const RUN_EXAMPLE: &str = "\
-A whole scenario:
+const RUN_EXAMPLE: &str = "A whole scenario:
   job = \"job.toml\"                       # what is learned, from which columns, how privately
   seed = 1
-  partition = { table = \"records.csv\" }  # dealt out to the job's agencies
+  partition = { table = \"records.csv\" }  # split among the job's agencies
 
   simulate run scenario.toml --out results
 
@@ -267,12 +261,11 @@ Example:
   simulate new loans.csv --target defaulted --site branch --epsilon 2
   simulate run tributary-loans/scenario.toml --out results";
 
-const SWEEP_EXAMPLE: &str = "\
-Example, in front of the sections of a scenario:
+const SWEEP_EXAMPLE: &str = "Example, before the sections of a scenario:
   seeds = 10                             # or a list
   compare = [\"pooled\", \"alone\"]        # without federation; or \"cyclic\"
 
-and behind them:
+and after them:
   [[vary]]
   mode = [\"none\", \"record\"]
   epsilon = [0.5, 1, 2]
@@ -317,15 +310,15 @@ Examples:
   simulate privacy verify privacy-statement.json       (exit code 3 if a claim does not hold)
   simulate privacy show privacy-statement.json --html statement.html";
 
-/// Who trains, with what, and how it is watched.
+/// The trainer, its compute settings, and the progress format.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct TrainingArgs {
-    /// Who computes gradients and predictions.
+    /// The trainer that computes gradients and predictions.
     #[arg(long, value_name = "TRAINER", default_value = "auto",
         value_parser =
             PossibleValuesParser::new(TrainerKind::NAMES).try_map(|name| name.parse::<TrainerKind>()))]
     pub trainer: TrainerKind,
-    /// Where trainer programs compute; `auto` takes a CUDA device if there is one.
+    /// The device for trainer programs; `auto` uses a CUDA device if there is one.
     #[arg(long, value_name = "DEVICE", default_value = "auto",
         value_parser = PossibleValuesParser::new(Device::NAMES).try_map(|name| name.parse::<Device>()))]
     pub device: Device,
@@ -334,7 +327,7 @@ pub struct TrainingArgs {
         value_parser =
             PossibleValuesParser::new(Precision::NAMES).try_map(|name| name.parse::<Precision>()))]
     pub precision: Precision,
-    /// Rows that a network computes at a time [default: what the job says].
+    /// Rows that a network processes at a time [default: the job's setting].
     #[arg(long, value_name = "N")]
     pub microbatch: Option<NonZeroUsize>,
     /// How progress is shown.
@@ -354,11 +347,11 @@ pub struct VerifyArgs {
     /// The privacy statement of a run; privacy-statement.json in DIR if there is one.
     #[arg(long, value_name = "FILE")]
     pub statement: Option<PathBuf>,
-    /// Of a release: the aggregator's signing key, or its fingerprint, as agencies have pinned it.
+    /// For a release: the aggregator's signing key or its fingerprint, as pinned by the agencies.
     #[arg(long, value_name = "KEY", requires = "dir", conflicts_with = "run")]
     pub aggregator_key: Option<String>,
-    /// Of a release: evidence of its job, with which model, card and lineage are computed again. Once more for each job
-    /// from whose model it went on.
+    /// For a release: its job's evidence, from which the model, card and lineage are recomputed. Repeat the option for
+    /// each earlier job whose model it continued.
     #[arg(long, value_name = "RUN", requires = "dir", conflicts_with = "run")]
     pub evidence: Vec<PathBuf>,
 }
@@ -396,7 +389,7 @@ pub struct PrivacyArgs {
     /// Nodes of a federation: adds the four adversaries and the bytes of a vector.
     #[arg(long, value_name = "N")]
     pub nodes: Option<u16>,
-    /// Fewest nodes in a sum [default: all].
+    /// Minimum number of nodes in a sum [default: all].
     #[arg(long, value_name = "N", requires = "nodes")]
     pub min_survivors: Option<u16>,
     /// Colluding nodes tolerated; one is always assumed.
@@ -408,15 +401,15 @@ pub struct PrivacyArgs {
     /// A table over epsilon 0.5 to 8 and rounds, for a sampling rate.
     #[arg(long)]
     pub table: bool,
-    /// As JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// What to do with a statement.
+/// The subcommands for privacy statements.
 #[derive(Debug, Subcommand)]
 pub enum PrivacyAction {
-    /// Recompute a privacy statement from its own public parameters; refuse what does not hold.
+    /// Recompute a privacy statement from its own public parameters, and fail if a claim does not hold.
     Verify {
         /// The statement.
         #[arg(value_name = "STATEMENT.json")]
@@ -444,7 +437,7 @@ pub struct SecaggArgs {
     /// Only calculate; run no round.
     #[arg(long)]
     pub no_round: bool,
-    /// As JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -452,13 +445,13 @@ pub struct SecaggArgs {
 /// Arguments of `query`.
 #[derive(Debug, Args)]
 pub struct QueryArgs {
-    /// The question: one SELECT over one table.
+    /// The query: one SELECT over one table.
     #[arg(value_name = "SQL")]
     pub sql: String,
-    /// Folder with a folder for each agency.
+    /// Folder with one subfolder per agency.
     #[arg(long, value_name = "DATADIR")]
     pub data: PathBuf,
-    /// How the answer is written; in csv and json intervals are the columns NAME_low and NAME_high.
+    /// The output format; in csv and json the columns NAME_low and NAME_high hold the intervals.
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub format: AnswerFormat,
     /// Noise multiplier: noise relative to what one row can change. 0 answers exactly, and protects nothing.
@@ -467,17 +460,17 @@ pub struct QueryArgs {
     /// Protect persons instead of single rows: the column with the person identifier.
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// Most rows of one person that count. Twice as many need twice the noise.
+    /// Maximum rows counted per person. Twice as many need twice the noise.
     #[arg(long, value_name = "N", default_value_t = 1, requires = "person",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_RECORDS_PER_PERSON)))]
     pub records_per_person: u32,
-    /// Seed of the noise: the same gives the same answer [default: another each time].
+    /// Seed of the noise, for a repeatable answer [default: random].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
     /// Only show what leaves an agency, what it costs, and how exact the answer will be.
     #[arg(long)]
     pub plan: bool,
-    /// What the files do not show of their own format.
+    /// Format settings that cannot be detected from the files.
     #[command(flatten)]
     pub files: FileSettings,
 }
@@ -485,7 +478,7 @@ pub struct QueryArgs {
 /// How an answer is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum AnswerFormat {
-    /// For people.
+    /// A text table.
     Table,
     /// Comma-separated values.
     Csv,
@@ -495,7 +488,7 @@ pub enum AnswerFormat {
     Report,
 }
 
-/// The options of an experiment, and who trains.
+/// A command's own options together with the trainer options.
 #[derive(Debug, Args)]
 pub struct Trained<T: Args> {
     #[command(flatten)]
@@ -530,28 +523,27 @@ pub struct RunArgs {
     /// Results folder; files of an earlier run in it are replaced.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Training rounds, in place of what scenario and job say.
+    /// Number of training rounds, overriding the scenario and the job.
     #[arg(long, value_name = "N")]
     pub rounds: Option<u32>,
-    /// How vectors are added, in place of what the scenario says. `sums`: as they are. `full`: by the whole of secure
-    /// aggregation, as at real agencies, which takes longer, gives the same bits and leaves certificates.
+    /// The aggregation protocol, overriding the scenario. `sums` adds the vectors directly. `full` runs secure
+    /// aggregation as real agencies do, which takes longer, gives the same result and produces round certificates.
     #[arg(long, value_name = "sums|full")]
     pub protocol: Option<Protocol>,
     /// Folder with the tokenizer and base model that the job names by their hashes [default: what the scenario says, or the
     /// folder assets beside the table].
     #[arg(long, value_name = "DIR")]
     pub assets: Option<PathBuf>,
-    /// Leave out the models trained without privacy on all records in one place, and by each agency alone: with many
-    /// records they take longer than the federation.
+    /// Skip the pooled and single-agency baselines, which take longer than the federation on many records.
     #[arg(long)]
     pub no_comparisons: bool,
-    /// Let the same agencies train boosted trees as well, with the same promise, and show them beside the job's model.
+    /// Also train federated boosted trees with the same privacy guarantee, and compare them with the job's model.
     #[arg(long, conflicts_with = "no_comparisons")]
     pub with_trees: bool,
-    /// What is started in the place of the trainer program: the Python package has a cluster train that way.
+    /// A proxy to start instead of the trainer program. The Python package uses this to train on a cluster.
     #[arg(long, value_name = "FILE", hide = true, requires = "trainers")]
     pub trainer_program: Option<PathBuf>,
-    /// How many of them work at a time.
+    /// Number of concurrent instances of the proxy.
     #[arg(long, value_name = "N", hide = true, requires = "trainer_program")]
     pub trainers: Option<NonZeroUsize>,
     #[command(flatten)]
@@ -568,7 +560,7 @@ pub struct DemoArgs {
     #[arg(long, value_name = "N", default_value_t = 200,
         value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub rounds: u32,
-    /// Do not train the comparisons without privacy, which take longer than the federation.
+    /// Skip the baselines without privacy, which take longer than the federation.
     #[arg(long)]
     pub no_comparisons: bool,
     /// Show the report in a browser at the end, and leave a small federation of real processes running, whose web pages
@@ -583,7 +575,7 @@ pub struct FinishArgs {
     /// Folder that `aggregator job export` wrote.
     #[arg(long, value_name = "RUNDIR")]
     pub run: PathBuf,
-    /// The job file that was submitted. What `aggregator job submit` was told besides, such as --study, is in RUNDIR.
+    /// The job file that was submitted. Options of `aggregator job submit`, such as --study, are read from RUNDIR.
     #[arg(long, value_name = "JOB.toml")]
     pub job: PathBuf,
     /// Folder with AGENCY/train.csv for each agency, and test.csv.
@@ -595,7 +587,7 @@ pub struct FinishArgs {
     /// Seconds spent in earlier phases, as JSON: {"setup": 1.5, "train": 90}.
     #[arg(long, value_name = "FILE.json")]
     pub timings: Option<PathBuf>,
-    /// Simulate the same agencies with boosted trees as well, with the same promise, and show these beside the job's model.
+    /// Also simulate federated boosted trees with the same privacy guarantee, and compare them with the job's model.
     #[arg(long)]
     pub with_trees: bool,
     #[command(flatten)]

@@ -10,7 +10,7 @@ pub struct TablesArgs {
     /// Show the columns of this table, with their bounds or values.
     #[arg(value_name = "TABLE")]
     pub table: Option<String>,
-    /// Folder with a folder for each agency.
+    /// Folder with one subfolder per agency.
     #[arg(long, value_name = "DATADIR")]
     pub data: PathBuf,
     /// Write the rows of all agencies into this new CSV file instead, with a column that names each row's agency.
@@ -19,7 +19,7 @@ pub struct TablesArgs {
     /// As JSON.
     #[arg(long)]
     pub json: bool,
-    /// What the files do not show of their own format.
+    /// Format settings that cannot be detected from the files.
     #[command(flatten)]
     pub files: FileSettings,
 }

@@ -16,7 +16,7 @@ use crate::cli::AuditArgs;
 use crate::plan_report::ASSUMED_RECORDS;
 use crate::progress;
 
-/// Does it.
+/// Runs the audit and prints its report.
 pub fn audit(args: &AuditArgs) -> Result<()> {
     let subject = subject(args)?;
     let effort = match (args.quick, args.thorough) {

@@ -1,4 +1,4 @@
-//! Sweeps whose files are inside the program: `utility`, `inventory` and `language`.
+//! The built-in benchmark sweeps: `utility`, `inventory` and `language`.
 
 use std::path::Path;
 
@@ -40,7 +40,7 @@ pub fn language(Trained { options, training }: &Trained<language::Options>) -> R
     Ok(())
 }
 
-/// Shows what is going on while it works.
+/// Configures the trainer, and runs `work` with a progress indicator.
 pub fn watched<T>(
     training: &TrainingArgs,
     work: impl FnOnce(TrainerKind, &(dyn Fn(&str) + Sync)) -> Result<T, SimulationError>,
@@ -56,7 +56,7 @@ pub fn watched<T>(
     Ok(result?)
 }
 
-/// Says where the results are.
+/// Prints the paths of the machine-readable and human-readable results.
 pub fn told(out: &Path, [programs, people]: [&str; 2]) {
     println!("results    {} and {people}", out.join(programs).display());
 }

@@ -38,7 +38,7 @@ use tributary_value::terminal::printable;
 use crate::cli::{Cli, Command, FinishArgs, TrainingArgs};
 use crate::plan_report::PlanReport;
 
-/// Does what the command line says.
+/// Runs the selected subcommand.
 pub fn run(cli: Cli) -> Result<()> {
     match cli.command {
         Command::Run(args) => run::run(&args),
@@ -147,16 +147,16 @@ fn finish_run(args: &FinishArgs) -> Result<()> {
     Ok(())
 }
 
-/// Who trains, told what it may use of this machine.
+/// Configures the trainers' compute settings, and returns the selected kind of trainer.
 fn trainer(args: &TrainingArgs) -> Result<TrainerKind> {
     let TrainingArgs { trainer, device, precision, microbatch, .. } = *args;
-    // Agencies work side by side, each with one thread.
+    // Agencies run in parallel, with one thread each.
     let compute = Compute { device, precision, microbatch, ..Compute::default() };
     trainers::configure(compute).map_err(anyhow::Error::msg)?;
     Ok(trainer)
 }
 
-/// The result in a few lines.
+/// Prints a run's main results.
 fn tell(s: &Summary, out: &Path) {
     let pooled =
         |value: Option<f64>| value.map_or_else(String::new, |v| format!(", {v:.4} pooled"));
@@ -184,7 +184,7 @@ fn tell(s: &Summary, out: &Path) {
     if let Some(bits) = &s.bits_per_token {
         let beside = pooled(bits.pooled);
         println!("test bits  {:.4} federated{beside}, per token", bits.federated);
-        // Of a pretrained model the first measurement is the base itself.
+        // For a pretrained model, the first point measures the base itself.
         if let [first, .., last] = &s.learning_curve[..] {
             let [before, after] = [first, last].map(|point| point.test_log_loss.exp());
             println!("perplexity {after:.1}, {before:.1} before training");

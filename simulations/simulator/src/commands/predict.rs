@@ -6,7 +6,7 @@ use tributary_inference::prediction;
 use super::experiment::watched;
 use crate::cli::Trained;
 
-/// Does it.
+/// Writes the predictions and prints any warnings.
 pub fn run(Trained { options, training }: &Trained<prediction::Options>) -> Result<()> {
     let notes = watched(training, |trainer, tell| {
         tell("reading and predicting");

@@ -15,7 +15,7 @@ use crate::calculator::{Federation, Question, Sweep};
 use crate::cli::{PrivacyAction, PrivacyArgs};
 use crate::plan_report::{ASSUMED_RECORDS, PlanReport};
 
-/// Does it.
+/// Runs the selected privacy calculation or statement command.
 pub fn run(args: &PrivacyArgs) -> Result<()> {
     match (&args.action, &args.job) {
         (Some(PrivacyAction::Verify { statement }), _) => verify(statement),
@@ -70,7 +70,7 @@ fn verify(path: &Path) -> Result<()> {
     tell(&stated);
     println!("\n{}: every claim was recomputed from its own parameters, and holds.", name(path));
     println_hint!(
-        "Whether the parameters are those of the job only its record can tell: `simulate verify`."
+        "To check that these are the job's parameters, verify its job log: `simulate verify`."
     );
     Ok(())
 }

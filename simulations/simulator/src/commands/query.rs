@@ -1,4 +1,4 @@
-//! `simulate query`: a question to virtual agencies.
+//! `simulate query`: an SQL query to virtual agencies.
 
 use anyhow::Result;
 use tributary_federation::query::QueryRequest;
@@ -8,7 +8,7 @@ use tributary_sql::show;
 
 use crate::cli::{AnswerFormat, QueryArgs};
 
-/// Does it. What is to be said beside an answer goes to where errors go, so that programs read the answer alone.
+/// Runs the query. Notes go to standard error, so that standard output holds only the answer.
 pub fn run(args: &QueryArgs) -> Result<()> {
     let records = args.records_per_person;
     let request = QueryRequest {

@@ -25,7 +25,7 @@ use crate::commands::tell;
 use crate::plan_report::tuning_plan;
 use crate::tuning_plan::TuningPlan;
 
-/// Runs it.
+/// Runs the scenario and writes its results.
 pub fn run(args: &RunArgs) -> Result<()> {
     let mut scenario = Scenario::load(&args.scenario)?;
     if let Some(rounds) = args.rounds {
@@ -65,7 +65,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
     }
     trainers::check(trainer, (&scenario.job.model, &scenario.job.data))
         .map_err(anyhow::Error::msg)?;
-    // Nothing is known to be wrong: only now results of an earlier run make room.
+    // Remove an earlier run's results only after all checks have passed.
     let data = folder.begin(data, &scenario.inputs())?;
     folder.note_assets(&data.assets())?;
     let setup = Setup {
@@ -125,9 +125,9 @@ pub fn run(args: &RunArgs) -> Result<()> {
     Ok(())
 }
 
-/// A scenario's text, and above it what the command line said besides.
+/// Returns a scenario's text, preceded by comments with the command-line overrides.
 fn as_it_was_run(args: &RunArgs, text: &str) -> String {
-    // As a literal, so that no name ends the comment.
+    // Quote the name, so that a line break in it cannot end the comment.
     let name = args.scenario.file_name().unwrap_or_default().to_string_lossy();
     let mut copy =
         format!("# A copy of {name:?}. Paths are relative to the folder of that file.\n");
@@ -145,7 +145,7 @@ struct Prepared {
     test: Dataset,
     /// Records of each agency.
     declared: Vec<u64>,
-    /// What people should know before anything is trained.
+    /// Notes and warnings to print before training.
     remarks: Vec<String>,
 }
 
@@ -169,7 +169,7 @@ fn prepare(
     Ok(Prepared { data, declared: tables.declared(privacy.mode), test: tables.test, remarks })
 }
 
-/// Declared records of a scenario, with every table of a folder read and checked. Says what is to be known of them.
+/// Returns a scenario's declared record counts. Reads and checks its tables, and prints any warnings.
 pub fn declared(scenario: &Scenario) -> Result<Vec<u64>> {
     match &scenario.source {
         DataSource::Synthetic(synthetic) => {
@@ -177,9 +177,9 @@ pub fn declared(scenario: &Scenario) -> Result<Vec<u64>> {
             let records = synthetic.records.of(count).map_err(anyhow::Error::msg)?;
             Ok(records.into_iter().map(u64::from).collect())
         }
-        // How many windows a corpus makes, or rows a faulty table has, is known once they are there.
+        // The number of text windows or usable rows is known only after the tables are built.
         _ => {
-            let folder = tempfile::tempdir().context("a temporary folder for made-up tables")?;
+            let folder = tempfile::tempdir().context("cannot create a temporary folder for the generated tables")?;
             let Prepared { declared, remarks, .. } = prepare(scenario, folder.path(), &|_| ())?;
             remarks.iter().for_each(|remark| eprintln!("{remark}"));
             Ok(declared)

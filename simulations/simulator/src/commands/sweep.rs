@@ -1,4 +1,4 @@
-//! `simulate sweep`: on this machine, or given to a cluster.
+//! The `simulate sweep` command, which runs a sweep locally or submits it to a cluster.
 
 use std::path;
 
@@ -13,7 +13,7 @@ use super::experiment::{told, watched};
 use crate::cli::{SweepArgs, Trained, TrainingArgs};
 use crate::progress::Form;
 
-/// What programs hear of a cell that is done.
+/// The JSON progress event for a finished cell.
 #[derive(Debug, Serialize)]
 struct Event {
     event: &'static str,
@@ -23,7 +23,7 @@ struct Event {
     left_seconds: Option<u64>,
 }
 
-/// Does what a sweep's file says, or has it done.
+/// Runs a sweep locally, or submits it to a cluster.
 pub fn run(args: &SweepArgs) -> Result<()> {
     let Trained { options, training } = &args.sweep;
     if args.cluster.slurm || args.cluster.kubernetes.is_some() {
@@ -34,7 +34,7 @@ pub fn run(args: &SweepArgs) -> Result<()> {
         let event = Event { event: "cell", done, of, left_seconds };
         match training.progress {
             Form::Json => eprintln!("{}", serde_json::to_string(&event).unwrap_or_default()),
-            // Nobody sees the bar of a task, but its log may be read.
+            // A cluster task has no terminal, so write progress to its log.
             Form::Bar if options.task.is_some() => eprintln!("{done} of {of} cells are done"),
             _ => {}
         }
@@ -51,12 +51,12 @@ pub fn run(args: &SweepArgs) -> Result<()> {
         println!("{table}");
         told(&options.out, ["results.csv", "results.md"]);
     } else {
-        println!("This part is done. Whoever has the last one writes the tables.");
+        println!("This part is done. The last task to finish writes the tables.");
     }
     Ok(())
 }
 
-/// Gives it to the scheduler of a cluster.
+/// Submits the sweep to a cluster scheduler.
 fn submit(args: &SweepArgs) -> Result<()> {
     let SweepArgs { sweep: Trained { options, training }, assets, cluster } = args;
     let mut words = words(training);
@@ -77,11 +77,11 @@ fn submit(args: &SweepArgs) -> Result<()> {
         }
         None => println!("{tasks} tasks\n{}", submitted.commands.join("\n")),
     }
-    println!("script     {}, and what tasks say beside it", submitted.script.display());
+    println!("script     {}, with the tasks' logs beside it", submitted.script.display());
     Ok(())
 }
 
-/// What each task is told of who trains.
+/// Returns the trainer options to pass to each task.
 fn words(training: &TrainingArgs) -> Vec<String> {
     let device = Device::NAMES.iter().find(|name| name.parse() == Ok(training.device));
     let precision = Precision::NAMES.iter().find(|name| name.parse() == Ok(training.precision));

@@ -1,11 +1,11 @@
-//! `simulate tokenizer`: byte-level pairs from what a released model writes.
+//! The `simulate tokenizer` command, which learns a byte-level BPE tokenizer from a released model's generated text.
 
 use anyhow::Result;
 use tributary_inference::tokenizer::{self, Options, Written, lines};
 
 use crate::progress;
 
-/// Does it.
+/// Learns the tokenizer, and prints the lines with which a job uses it.
 pub fn run(args: &Options) -> Result<()> {
     let spinner = progress::steps();
     let said = |tokens| spinner.set_message(format!("{tokens} of {} tokens", args.sample));

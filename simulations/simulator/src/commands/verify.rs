@@ -1,4 +1,4 @@
-//! `simulate verify`: of a run, and of a release.
+//! The `simulate verify` command, for runs and signed releases.
 
 use std::path::Path;
 
@@ -7,13 +7,13 @@ use tributary_results::{signed_release, verify};
 
 use crate::cli::VerifyArgs;
 
-/// Does it.
+/// Verifies a run or a signed release, depending on the folder's contents.
 pub fn run(args: &VerifyArgs) -> Result<()> {
     match &args.dir {
         Some(dir) if signed_release::is_release(dir) => verify_release(dir, args),
         Some(dir) => {
             let alone = args.aggregator_key.is_none() && args.evidence.is_empty();
-            ensure!(alone, "{} is no signed release: --run checks a run", dir.display());
+            ensure!(alone, "{} is not a signed release: --run checks a run", dir.display());
             verify_run(dir, args.statement.as_deref())
         }
         None => {
@@ -29,7 +29,7 @@ fn verify_run(run: &Path, statement: Option<&Path>) -> Result<()> {
 }
 
 fn verify_release(dir: &Path, args: &VerifyArgs) -> Result<()> {
-    ensure!(args.statement.is_none(), "a privacy statement is one of a run: give it with --run");
+    ensure!(args.statement.is_none(), "a privacy statement belongs to a run: give it with --run");
     let verdict = signed_release::verify(&signed_release::Request {
         dir,
         aggregator_key: args.aggregator_key.as_deref(),
@@ -38,7 +38,7 @@ fn verify_release(dir: &Path, args: &VerifyArgs) -> Result<()> {
     print!("{verdict}");
     match verdict.findings.len() {
         0 => println!("\nEverything that was checked holds."),
-        count => bail!("NOT VERIFIED: {count} of what was checked does not hold"),
+        count => bail!("NOT VERIFIED: {count} of the checks failed"),
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! Language models on real text: bits per character of one model trained on everything in one place,
-//! of the federation without differential privacy, and with a speaker's whole part in it hidden.
+//! The language benchmark. It compares the bits per character of a pooled model, a federation without differential
+//! privacy, and one with speaker-level privacy.
 //!
-//! A name for the sweep `scenarios/public/shakespeare.toml`.
+//! It runs the sweep `scenarios/public/shakespeare.toml`.
 
 use std::path::PathBuf;
 
@@ -15,9 +15,9 @@ use crate::cells::ProgressCallback;
 use crate::experiment::runner::Runner;
 use crate::experiment::{built_in, plot, results};
 
-/// Name of the results for programs.
+/// File name of the JSON results.
 pub const JSON: &str = "language.json";
-/// Name of the table for people.
+/// File name of the Markdown table.
 pub const TABLE: &str = "language.md";
 
 /// The sweep and its job.
@@ -25,7 +25,7 @@ const FILES: [&str; 2] = [
     include_str!("../../../scenarios/public/shakespeare.toml"),
     include_str!("../../../scenarios/public/shakespeare-job.toml"),
 ];
-/// What that trains, and who.
+/// The kinds of run in the sweep, and its agencies.
 const KINDS: [&str; 3] = ["pooled", "federated", "person"];
 const AGENCIES: [&str; 5] = ["a0", "a1", "a2", "a3", "a4"];
 
@@ -34,7 +34,7 @@ const PLOT: &str = "language-shakespeare.svg";
 /// The folder of the raw file.
 const FOLDER: &str = "tinyshakespeare";
 
-/// What to do.
+/// The options of `simulate language`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
     /// Folder with tinyshakespeare in it, or that folder itself.
@@ -49,12 +49,12 @@ pub struct Options {
     /// Only these kinds, separated by commas.
     #[arg(long, value_name = "KIND,..", value_delimiter = ',', value_parser = KINDS)]
     pub only: Vec<String>,
-    /// A tiny model and two rounds: only to see that it works.
+    /// Run a smoke test with a tiny model and two rounds.
     #[arg(long)]
     pub quick: bool,
 }
 
-/// Does it. Returns the table of results.
+/// Runs the benchmark, and returns the table of results.
 ///
 /// # Errors
 /// A raw file that is missing or damaged, or cells that failed.
@@ -76,7 +76,7 @@ pub fn run(
     let (runs, failure) =
         runner.run_by_seed(&cells, earlier, tell, |one, run, tell| runner.train(one, run, tell))?;
     let rows = results::rows(&runs);
-    // Comparisons go by their mode.
+    // Baseline rows are found by their mode, which is `none`.
     let bits = |mode: &str| Some(rows.iter().find(|row| row.mode == mode)?.figure("bits")?.0);
     let ratio = bits("federated").zip(bits("none")).map(|(federated, pooled)| federated / pooled);
     let mut table = results::markdown(&rows, &runs);

@@ -7,21 +7,21 @@ use tributary_federation::error::SimulationError;
 use tributary_federation::tables::data::DataDir;
 use tributary_results::results_folder::Written;
 
-/// The folder of this name in a folder, or that folder itself: raw public files, which the user brings.
+/// Finds the user's folder of raw files: the subfolder `name` of `data`, or `data` itself if it has that name.
 pub(crate) fn raw_files(data: &Path, name: &str) -> Option<PathBuf> {
     let below = data.join(name);
     let itself = data.file_name().is_some_and(|own| own == name);
     if below.is_dir() { Some(below) } else { itself.then(|| data.to_owned()) }
 }
 
-/// Says which guide tells where raw files come from.
+/// Returns the error for missing raw files, which names the guide to obtaining them.
 pub(crate) fn absent(data: &Path, folders: &str, guide: &str) -> SimulationError {
     let guide = format!("docs/{guide} says where the public files come from");
     SimulationError::Data(format!("{} holds no {folders}; {guide}", data.display()))
 }
 
-/// Lets a script of `benchmarks/data` make tables of raw files, below `tables` in the results folder; returns these and
-/// what the script prints.
+/// Runs a script of `benchmarks/data` to convert raw files to tables, under `tables` in the results folder. Returns the
+/// tables and the script's output.
 pub(crate) fn prepare(
     (data, folder): (&Path, &str),
     written: &Written,

@@ -1,6 +1,6 @@
-//! A sweep as an indexed job of Kubernetes (`batch/v1`), which anybody who may use the cluster gives to `kubectl`.
+//! Writes a sweep as an indexed Kubernetes job (`batch/v1`), which the user submits with `kubectl`.
 //!
-//! Asks no cluster for anything.
+//! This module does not contact a cluster.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -11,24 +11,24 @@ use tributary_federation::error::{SimulationError, replace_file};
 
 use super::{Submission, memory, text, unprintable};
 
-/// A task that is killed starts again so many times.
+/// Maximum restarts of a killed task.
 const RESTARTS: u32 = 3;
 
-/// Exit codes of a program that has said what is wrong: the same would be wrong again.
+/// Exit codes of reported errors, which a restart would only repeat.
 const FAILED: [u8; 2] = [1, 2];
 
-/// How every manifest begins, which tells it from other files.
+/// The first line of every generated manifest, which distinguishes it from other files.
 const BEGINNING: &str = "# Written by `simulate sweep --kubernetes`.";
 
-/// Writes the manifest. An earlier one is replaced.
+/// Writes the manifest, replacing an earlier generated one.
 ///
 /// # Errors
-/// If a path is not on the volume, a text cannot stand in a manifest, or `path` is somebody's own file.
+/// If a path is not on the volume, a value cannot be written into a manifest, or `path` is another kind of file.
 pub fn write(sweep: &Submission<'_>, path: &Path) -> Result<(), SimulationError> {
     let manifest = manifest(sweep)?;
     if path.exists() && !is_manifest(path) {
         let problem =
-            "is no manifest of a sweep: move it away, or name another file with --kubernetes";
+            "is not a sweep manifest: move it away, or name another file with --kubernetes";
         return Err(SimulationError::results(path, problem));
     }
     replace_file(path, manifest.as_bytes())
@@ -36,7 +36,7 @@ pub fn write(sweep: &Submission<'_>, path: &Path) -> Result<(), SimulationError>
 
 fn is_manifest(path: &Path) -> bool {
     let mut beginning = [0; BEGINNING.len()];
-    // Only a file ends for certain.
+    // Read only regular files, because a pipe or device could block.
     path.is_file()
         && File::open(path).and_then(|mut file| file.read_exact(&mut beginning)).is_ok()
         && beginning.as_slice() == BEGINNING.as_bytes()
@@ -80,7 +80,7 @@ spec:
   backoffLimitPerIndex: {RESTARTS}
   podFailurePolicy:
     rules:
-      # Whoever needs the machine for something else: once more, and not counted.
+      # An evicted task restarts without counting as a failure.
       - action: Ignore
         onPodConditions: [{{ type: DisruptionTarget, status: "True" }}]
       # A cell that fails by itself would fail again.
@@ -104,13 +104,13 @@ spec:
     ))
 }
 
-/// A text as YAML reads it back.
+/// Quotes a string as a YAML scalar.
 fn scalar(text: &str) -> Result<String, SimulationError> {
     match text.contains(unprintable) {
         true => {
             Err(SimulationError::Settings(format!("{text:?}: a manifest takes no line breaks")))
         }
-        // JSON's texts are YAML's.
+        // A JSON string is a valid YAML string.
         false => Ok(json!(text).to_string()),
     }
 }
@@ -155,7 +155,7 @@ mod tests {
         for own in ["age,ward\n", ""] {
             std::fs::write(&path, own).unwrap();
             let problem = written().unwrap_err();
-            assert!(problem.contains("visits.csv: is no manifest of a sweep"), "{problem}");
+            assert!(problem.contains("visits.csv: is not a sweep manifest"), "{problem}");
             assert_eq!(std::fs::read_to_string(&path).unwrap(), own);
         }
     }

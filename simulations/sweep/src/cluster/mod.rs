@@ -1,7 +1,7 @@
-//! A sweep on many machines: what the scheduler of a cluster wants to have of it.
+//! Prepares a sweep for a cluster scheduler.
 //!
-//! Every task runs the command that a person would, on a part of the cells, and all write into one results folder. So there
-//! is nothing here that copies files, waits for tasks or knows their results.
+//! Every task runs the ordinary command on a subset of the cells, and all write to one results folder. This module
+//! therefore copies no files, waits for no tasks and reads no results.
 
 pub mod kubernetes;
 pub mod slurm;
@@ -13,17 +13,17 @@ use tributary_federation::error::SimulationError;
 
 use crate::experiment::{self, count_cells};
 
-/// Most tasks if nobody says how many: Slurm's usual limit for an array is one more.
+/// Default maximum number of tasks. Slurm's usual array size limit is one more.
 const MOST: usize = 1000;
 
-/// Most letters of a name: Kubernetes adds a number to it and allows 63.
+/// Maximum length of a name. Kubernetes appends a suffix and allows 63 characters.
 const LONGEST: usize = 40;
 
-/// Where a sweep runs, if not here.
+/// The options for running a sweep on a cluster.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "On a cluster")]
 pub struct ClusterOptions {
-    /// Submit it to Slurm: an array of tasks that share the cells, and a job behind it that writes the tables.
+    /// Submit the sweep to Slurm: an array of tasks that share the cells, followed by a job that writes the tables.
     #[arg(long, group = "cluster", conflicts_with = "task")]
     pub slurm: bool,
     /// Write a manifest for Kubernetes: an indexed job whose tasks share the cells.
@@ -40,7 +40,7 @@ pub struct ClusterOptions {
     /// Number of tasks [default: one for each cell, at most 1000].
     #[arg(long, value_name = "N", requires = "cluster")]
     pub tasks: Option<NonZeroUsize>,
-    /// Tasks that run at the same time [default: as many as there is room for].
+    /// Maximum number of concurrent tasks [default: no limit].
     #[arg(long, value_name = "N", requires = "cluster")]
     pub at_once: Option<NonZeroUsize>,
     /// Processor cores of a task.
@@ -49,7 +49,7 @@ pub struct ClusterOptions {
     /// Memory of a task, such as 8G or 500M.
     #[arg(long, value_name = "SIZE", requires = "cluster")]
     pub memory: Option<String>,
-    /// Slurm: longest time of a task, such as 2:00:00.
+    /// Slurm: time limit of a task, such as 2:00:00.
     #[arg(long, value_name = "TIME", requires = "slurm", conflicts_with = "kubernetes")]
     pub time: Option<String>,
     /// Slurm: the partition that it runs in.
@@ -64,7 +64,7 @@ pub struct ClusterOptions {
         allow_hyphen_values = true
     )]
     pub sbatch: Vec<String>,
-    /// Slurm: only write the script, and say how it is submitted.
+    /// Slurm: only write the script, and print the commands that submit it.
     #[arg(long, requires = "slurm", conflicts_with = "kubernetes")]
     pub dry_run: bool,
     /// Kubernetes: an image that has `simulate`.
@@ -81,9 +81,9 @@ pub struct ClusterOptions {
 /// A sweep that tasks are to run.
 #[derive(Debug)]
 pub struct Submission<'a> {
-    /// What each task is told, without its part of the cells.
+    /// The arguments of every task, without `--task`.
     arguments: Vec<String>,
-    /// What it is called: letters, digits and hyphens.
+    /// The job name, made of letters, digits and hyphens.
     name: String,
     tasks: usize,
     /// The file and the results folder.
@@ -92,11 +92,10 @@ pub struct Submission<'a> {
 }
 
 impl<'a> Submission<'a> {
-    /// Reads the sweep, so that its mistakes are known before anybody waits for a machine. `others`: arguments that each task
-    /// gets besides.
+    /// Validates the sweep, so that errors appear before it is queued. `extra_arguments` are passed to every task.
     ///
     /// # Errors
-    /// What is wrong with the file, or with a text that no script can hold.
+    /// If the file is invalid, or a path cannot be written into a script.
     pub fn new(
         sweep: &experiment::Options,
         others: Vec<String>,
@@ -135,13 +134,13 @@ fn unprintable(c: char) -> bool {
     c.is_control() || ['\u{2028}', '\u{2029}', '\u{feff}'].contains(&c)
 }
 
-/// What a file's sweep is called on a cluster.
+/// Derives the cluster job name from the sweep's file name.
 fn name(file: &Path) -> String {
     let stem = file.file_stem().unwrap_or_default().to_string_lossy().to_lowercase();
     let words = stem.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let mut name = words.collect::<Vec<_>>().join("-");
     name.truncate(LONGEST);
-    // Names begin with a letter everywhere.
+    // A leading letter is valid for every scheduler.
     match name.starts_with(|c: char| c.is_ascii_lowercase()) {
         true => name.trim_end_matches('-').to_owned(),
         false => format!("sweep-{name}").trim_end_matches('-').to_owned(),
@@ -160,7 +159,7 @@ fn memory(size: &str) -> Result<&str, SimulationError> {
 pub(crate) mod tests {
     use super::*;
 
-    /// The toy experiment in a folder whose name has everything that a shell would read otherwise.
+    /// Returns the toy experiment in a folder whose name contains shell metacharacters.
     pub fn submission(options: &ClusterOptions) -> Submission<'_> {
         let out = PathBuf::from("/data/it's \"$HOME\" `x` $(JOB_COMPLETION_INDEX)");
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("toy.toml");

@@ -1,6 +1,6 @@
-//! A sweep as a job array of Slurm, and a job behind it that writes the tables.
+//! Submits a sweep as a Slurm job array, followed by a job that writes the tables.
 //!
-//! One script does for both. What it is submitted with, `sbatch` says of itself.
+//! Both jobs use one script, which detects from Slurm's environment whether it is an array task.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,24 +14,24 @@ use super::{Submission, memory, text};
 /// The script's name.
 const SCRIPT: &str = "sweep.sh";
 
-/// A task that is killed starts again so many times.
+/// Maximum restarts of a killed task.
 const RESTARTS: u32 = 3;
 
-/// What Slurm has taken.
+/// The result of a submission.
 #[derive(Debug)]
 pub struct Submitted {
-    /// The script; what tasks say lies beside it.
+    /// The script. The tasks' logs are written beside it.
     pub script: PathBuf,
     /// The commands that submit it by hand.
     pub commands: [String; 2],
-    /// The jobs' numbers, of the array and of the job behind it; none of a dry run.
+    /// The job IDs of the array and of the final job; `None` for a dry run.
     pub jobs: Option<[String; 2]>,
 }
 
-/// Writes the script into `OUT/slurm` and submits it, unless that is not asked for.
+/// Writes the script to `OUT/slurm`, and submits it unless this is a dry run.
 ///
 /// # Errors
-/// What Slurm says, or why no script can be written.
+/// If the script cannot be written, or Slurm rejects it.
 pub fn submit(sweep: &Submission<'_>) -> Result<Submitted, SimulationError> {
     let program = std::env::current_exe().map_err(SimulationError::io(Path::new("simulate")))?;
     let folder = sweep.paths[1].join("slurm");
@@ -55,7 +55,7 @@ pub fn submit(sweep: &Submission<'_>) -> Result<Submitted, SimulationError> {
     Ok(Submitted { script, commands, jobs: Some([first, second]) })
 }
 
-/// What the array is submitted with.
+/// Returns the `sbatch` arguments of the array.
 fn array(sweep: &Submission<'_>) -> [String; 2] {
     let at_once = sweep.options.at_once.map_or(String::new(), |count| format!("%{count}"));
     [format!("--array=0-{}{at_once}", sweep.tasks - 1), "--output=task-%a.txt".to_owned()]
@@ -72,13 +72,13 @@ fn sbatch(folder: &Path, arguments: &[String]) -> Result<String, SimulationError
     let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
     if !output.status.success() {
         let said = said(&output.stderr);
-        return Err(SimulationError::Settings(format!("Slurm does not take the sweep: {said}")));
+        return Err(SimulationError::Settings(format!("Slurm rejected the sweep: {said}")));
     }
     // NUMBER, or NUMBER;CLUSTER.
     Ok(said(&output.stdout).split(';').next().unwrap_or_default().to_owned())
 }
 
-/// The script.
+/// Returns the text of the script.
 fn write(sweep: &Submission<'_>, program: &Path) -> Result<String, SimulationError> {
     let options = sweep.options;
     let mut lines = vec![format!("--job-name={}", sweep.name)];
@@ -155,7 +155,7 @@ mod tests {
         assert_eq!(array(&submission(&options))[0], "--array=0-3%2");
     }
 
-    /// By a shell: as the third task of an array, and alone.
+    /// Runs the script in a shell, as the third task of an array and on its own.
     #[test]
     fn a_shell_gives_the_program_what_was_said() {
         let dir = tempfile::tempdir().unwrap();

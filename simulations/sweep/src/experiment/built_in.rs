@@ -1,5 +1,5 @@
-//! Sweeps whose files are inside the program, from `scenarios/public`: written into the results folder, where
-//! `simulate sweep` finds them, too, and run from there.
+//! The built-in sweeps from `scenarios/public`. Their files are written to the results folder and run from there, so
+//! `simulate sweep` can run them too.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ pub fn load(
     Ok((sweep, cells))
 }
 
-/// Writes a document for programs, and those texts for people that there are. `failure` is that of the cells.
+/// Writes the JSON document and the available tables and plots. `failure` is the cells' error, if any.
 pub fn write(
     written: &Written,
     (name, document): (&str, &impl Serialize),
@@ -49,7 +49,7 @@ pub fn write(
     ended(failure, written.put(&files))
 }
 
-/// What `language` and `inventory` call a cell.
+/// Returns a cell's name in the output of `language` and `inventory`.
 pub fn kind(cell: &Cell) -> String {
     if cell.what == TrainingMethod::Federated { cell.label.clone() } else { cell.what.name() }
 }
@@ -67,12 +67,13 @@ pub fn for_programs(runs: &[Run], cells: &[SweepCell]) -> Vec<Value> {
     runs.iter().filter_map(told).collect()
 }
 
-/// How version 0.1.0 knew the results of `language` and `inventory`: the domain of their keys, what stood behind a
-/// cell's name in them, and the tables.
+/// The inputs of the cache keys that version 0.1.0 used for `language` and `inventory`: hash domain, cell name suffix
+/// and tables.
 pub type EarlierKeys<'a> = (&'a str, &'a str, Vec<PathBuf>);
 
 impl Runner<'_> {
-    /// Trains one cell at a time, seed by seed. Federations that version 0.1.0 has kept, which take hours, are taken over.
+    /// Trains one cell at a time, in seed order. Results cached by version 0.1.0 are migrated, because they take hours
+    /// to compute.
     pub fn run_by_seed(
         &self,
         cells: &[SweepCell],

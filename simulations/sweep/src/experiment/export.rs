@@ -1,4 +1,4 @@
-//! Which columns the results of a sweep have for programs: of runs, of means and of rounds.
+//! Defines the columns of a sweep's machine-readable results: runs, means and rounds.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +47,7 @@ fn figures(runs: &[Run]) -> Frame {
         frame.push(name, column);
     }
     for (name, .., of) in FIGURES {
-        // A run's sites are more than a number.
+        // A run's `sites` field is a map, not a single number.
         let is_new = name != "sites" && COLUMNS.split(',').all(|column| column != name);
         if is_new && runs.iter().any(|run| of(run).is_some()) {
             frame.push(name, Column::Real(runs.iter().map(of).collect()));
@@ -65,7 +65,7 @@ fn figures(runs: &[Run]) -> Frame {
 /// The settings in which runs differ, but for mode and epsilon, which all tables have.
 fn varying(runs: &[Run]) -> BTreeSet<&str> {
     let federated = || runs.iter().filter(|run| run.what == TrainingMethod::Federated);
-    // Lists that stand side by side may differ in what only some of them name.
+    // Separate `[[vary]]` entries may differ in a setting that only some of them name.
     let named = federated().flat_map(|run| run.given.keys()).map(String::as_str);
     let differs = |name: &&str| {
         let values: BTreeSet<_> = federated().map(|run| setting(run, name)).collect();
@@ -75,7 +75,7 @@ fn varying(runs: &[Run]) -> BTreeSet<&str> {
     found.chain(runs.iter().flat_map(|run| run.settings.keys()).map(String::as_str)).collect()
 }
 
-/// Settings that a run of a federation always knows.
+/// Settings that every federated run records.
 const KNOWN: [&str; 3] = ["rounds", "sampling_rate", "clip_norm"];
 
 fn setting(run: &Run, name: &str) -> Option<String> {
@@ -181,7 +181,7 @@ mod tests {
         assert!(rounds(&runs).csv().starts_with(expected));
     }
 
-    /// A run itself has that of its first and its last round.
+    /// The run itself stores the rates of its first and last round.
     #[test]
     fn a_learning_rate_is_the_one_that_was_listed() {
         let listed = [("learning_rate".to_owned(), "0.1".to_owned())];

@@ -1,6 +1,6 @@
-//! The file of a sweep: a scenario with lists of its own, or an experiment that names one.
+//! Loads a sweep file: a scenario with its own lists, or an experiment that names a scenario.
 //!
-//! Makes cells of it, each with what it runs in. Trains nothing and writes nothing.
+//! This module expands the file into cells with their conditions. It neither trains nor writes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,32 +16,31 @@ use super::plan::{Cell, Experiment};
 use super::sections::spelt_alike;
 use super::tables::{Source, Sources, parse};
 
-/// A file that was read.
+/// A parsed sweep file.
 #[derive(Debug)]
 pub struct Sweep {
-    /// What its results are called.
+    /// The name of the sweep in its results.
     pub name: String,
     pub experiment: Experiment,
-    /// What all cells start from.
+    /// The base scenario of all cells.
     scenario: Table,
-    /// The file of that: paths are relative to it.
+    /// The scenario's file, to which paths are relative.
     path: PathBuf,
     job: JobSpec,
 }
 
-/// A cell with what it runs in.
+/// A cell with its conditions and data source.
 #[derive(Debug)]
 pub struct SweepCell {
     pub cell: Cell,
-    /// Its job as it would be submitted: a scenario may train with other learning rates, to make up for those who are
-    /// not in a round.
+    /// The job as it would be submitted. The simulation may rescale its learning rates for partial participation.
     pub job: JobSpec,
     pub conditions: Conditions,
     pub source: Arc<Source>,
 }
 
 impl Sweep {
-    /// The same with public files of another folder, if one is given.
+    /// Overrides the folder of public files, if one is given.
     pub fn with_assets(mut self, assets: Option<&Path>) -> Result<Self, SimulationError> {
         if let Some(folder) = assets {
             let folder = std::path::absolute(folder).map_err(SimulationError::io(folder))?;
@@ -69,7 +68,7 @@ impl Sweep {
             path = path.parent().unwrap_or(Path::new(".")).join(named);
             said = std::mem::replace(&mut scenario, table(&path, &read_text(&path)?)?);
         }
-        // What a scenario says about a sweep holds as far as a file that names it says nothing else.
+        // A scenario's sweep settings apply unless the experiment that names it overrides them.
         let own = OF_SWEEPS.iter().filter_map(|name| scenario.remove_entry(*name));
         let keys = own.chain(said).collect();
         let mut experiment = Experiment::of(keys).map_err(|problem| refuse(&path, &problem))?;
@@ -79,7 +78,7 @@ impl Sweep {
         let file = path.parent().unwrap_or(Path::new(".")).join(job);
         let mut job = load_job(&file)?;
         experiment.not_given = not_given(&table(&file, &read_text(&file)?)?);
-        // Lists may have other numbers of rounds, which take the place of this one.
+        // Move `rounds` into the job, so that `[[vary]]` can override it.
         if let Some(rounds) = scenario.remove("rounds") {
             let rounds = rounds.as_integer().and_then(|rounds| u32::try_from(rounds).ok());
             let wrong = || refuse(&path, "rounds: a whole number is needed");
@@ -88,8 +87,7 @@ impl Sweep {
         Ok(Self { name, experiment, scenario, path, job })
     }
 
-    /// Its cells in the order of their rows. `seeds` takes the place of what the file says, and a `quick` look has
-    /// fewer rounds.
+    /// Returns the cells in row order. `seeds` overrides the file, and `quick` reduces the rounds.
     ///
     /// # Errors
     /// The first setting that is wrong, in any of them.
@@ -103,7 +101,7 @@ impl Sweep {
         for cell in cells.iter_mut().filter(|_| quick) {
             self.experiment.shorten(cell).map_err(SimulationError::Settings)?;
         }
-        // A person of one mode stays together in all of them, which are measured on the same records.
+        // If any cell protects persons, all cells partition by person, so that all are evaluated on the same records.
         let person = cells.iter().find_map(|cell| cell.job.data.person_column.clone());
         for cell in &mut cells {
             if let (Some(person), Some(Value::Table(partition))) =
@@ -117,7 +115,7 @@ impl Sweep {
         cells.into_iter().map(|cell| self.placed(cell, &mut sources)).collect()
     }
 
-    /// A cell with what its scenario makes of it.
+    /// Resolves a cell's scenario into its job, conditions and data source.
     fn placed(&self, cell: Cell, sources: &mut Sources<'_>) -> Result<SweepCell, SimulationError> {
         let refuse = |problem| SimulationError::Scenario { path: self.path.clone(), problem };
         let mut scenario = cell.scenario.clone();
@@ -146,7 +144,7 @@ fn table(path: &Path, text: &str) -> Result<Table, SimulationError> {
         .map_err(|e| SimulationError::Scenario { path: path.to_owned(), problem: e.to_string() })
 }
 
-/// Settings of privacy that only a job without noise may leave out, of those that this one does.
+/// Returns the privacy settings that the job omits although modes with noise require them.
 fn not_given(job: &Table) -> Vec<&'static str> {
     let privacy = job.get("privacy").and_then(Value::as_table);
     let has = |name: &str| privacy.is_some_and(|privacy| privacy.contains_key(name));
@@ -167,7 +165,7 @@ mod tests {
     }
 
     fn cells_of(job: &str, text: &str) -> Result<Vec<SweepCell>, SimulationError> {
-        // What is said of the scenario itself comes before its sections.
+        // The scenario's top-level keys must precede its sections.
         let (own, vary) = text.split_once("[[vary]]").unwrap_or((text, ""));
         let vary = if vary.is_empty() { String::new() } else { format!("[[vary]]{vary}") };
         cells_in(job, &format!("{own}\n{TOY}\n{vary}"))
@@ -235,7 +233,7 @@ mod tests {
         // The same tables for four agencies and five, others where they are made otherwise.
         assert!(Arc::ptr_eq(&found[0].source, &found[2].source));
         assert!(!Arc::ptr_eq(&found[0].source, &found[1].source));
-        // A fault after the last round is none.
+        // A fault after the last round is ignored.
         assert_eq!(cells("seeds = 1\n[[vary]]\nrounds = [3, 40]").unwrap().len(), 2);
     }
 
@@ -284,7 +282,7 @@ mod tests {
         let given = format!("{modes}\nprivacy.delta = 1e-6\nclip_norm = 3.0\nsampling_rate = 0.1");
         let found = cells_of(&job, &given).unwrap();
         assert!(found.iter().all(|cell| cell.job.privacy.clip_norm == 3.0));
-        // Without noise nothing is missing.
+        // A job without noise needs no further privacy settings.
         let plain = cells_of(&job, "seeds = 1\n[[vary]]\nrounds = [3, 4]").unwrap();
         assert!(plain.iter().all(|cell| cell.job.privacy.clip_norm == 10.0));
     }
@@ -292,19 +290,19 @@ mod tests {
     #[test]
     fn mistakes_are_named_without_lines_that_nobody_has_written() {
         for (text, expected) in [
-            ("sede = 1", "unknown field `sede`, is `seed` meant?"),
-            ("epsilon = [1, 2]", "epsilon: stands in the job, under [privacy]; a [[vary]] lists"),
+            ("sede = 1", "unknown field `sede`, did you mean `seed`?"),
+            ("epsilon = [1, 2]", "epsilon: belongs in the job, under [privacy]; a [[vary]] lists"),
             ("training.rounds = 3", "training: is a section of the job"),
-            ("[[vary]]\ndelta = 1e-6", "unknown setting `delta`, is `privacy.delta` meant?"),
-            ("[[vary]]\nspread = 1.0", "is `synthetic.spread` meant?"),
-            ("[[vary]]\nseed = [1, 2]", "vary: seed: stands before all sections"),
+            ("[[vary]]\ndelta = 1e-6", "unknown setting `delta`; did you mean `privacy.delta`?"),
+            ("[[vary]]\nspread = 1.0", "did you mean `synthetic.spread`?"),
+            ("[[vary]]\nseed = [1, 2]", "vary: seed: must come before all sections"),
             ("seeds = \"x\"", "a number of runs, or a list of seeds"),
             ("seeds = 100000000", "seeds: 100000000 are too many: 10000 at most"),
-            ("[[vary]]\nsynthetic.spred = 1.0", "unknown field `spred`, is `spread` meant?"),
+            ("[[vary]]\nsynthetic.spred = 1.0", "unknown field `spred`, did you mean `spread`?"),
             ("[[vary]]\nsynthetic.spread = [1.0, 9.0]", "synthetic.spread"),
             (
                 "[[vary]]\npartitoin.alpha = 1.0",
-                "unknown setting `partitoin`, is `partition` meant?",
+                "unknown setting `partitoin`; did you mean `partition`?",
             ),
             ("passes.alone = { count = 1, batch_size = 1, learning_rate = 1 }", "models of texts"),
             ("passes.cyclic = { count = 1, batch_size = 1, learning_rate = 1 }", "or \"alone\""),
@@ -313,7 +311,7 @@ mod tests {
             ("[[vary]]\nepsilon = []", "a list is empty"),
             (
                 "[[vary]]\nmodel.hidden = [8, 16]",
-                "where a list is expected: give each value brackets",
+                "where a list is expected: give each value its own brackets",
             ),
         ] {
             let problem = cells(text).unwrap_err().to_string();

@@ -1,6 +1,6 @@
 //! Tables of results for programs: named columns, each of one type, as Parquet or CSV.
 //!
-//! Knows nothing of runs.
+//! This module is independent of runs.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub enum Column {
 pub struct Frame(Vec<(String, Column)>);
 
 impl Column {
-    /// Of texts: numbers where all of them are.
+    /// Creates a column from texts. It is numeric if all of them are numbers.
     pub fn of(texts: Vec<Option<String>>) -> Self {
         if let Some(whole) = numbers(&texts) {
             return Self::Whole(whole);
@@ -91,12 +91,12 @@ impl Column {
 }
 
 impl Frame {
-    /// Adds a column behind the others.
+    /// Appends a column.
     pub fn push(&mut self, name: &str, column: Column) {
         self.0.push((name.to_owned(), column));
     }
 
-    /// Adds the columns of another one behind its own.
+    /// Appends the columns of another frame.
     pub fn append(&mut self, other: Self) {
         self.0.extend(other.0);
     }
@@ -138,7 +138,7 @@ impl Frame {
     }
 }
 
-/// What all texts say, if they are numbers of a kind.
+/// Parses all texts as `N`, or returns `None` if any fails.
 fn numbers<N: FromStr>(texts: &[Option<String>]) -> Option<Vec<Option<N>>> {
     let number = |text: &Option<String>| match text {
         Some(text) => text.parse().ok().map(Some),
@@ -147,7 +147,7 @@ fn numbers<N: FromStr>(texts: &[Option<String>]) -> Option<Vec<Option<N>>> {
     texts.iter().map(number).collect()
 }
 
-/// Which cells are there, as Parquet says it.
+/// Returns Parquet's definition levels, which mark the cells that are present.
 fn levels<T>(cells: &[Option<T>]) -> Vec<i16> {
     cells.iter().map(|cell| i16::from(cell.is_some())).collect()
 }

@@ -1,6 +1,6 @@
-//! Cells that no federation can train: found by their plans, before anything is trained.
+//! Finds infeasible cells from their plans, before any training.
 //!
-//! Where an epsilon cannot be reached or a sum would need more agencies than there are, the other cells are run all the same.
+//! If an epsilon cannot be reached, or a sum needs more agencies than exist, only the affected cells are skipped.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,20 +13,20 @@ use tributary_job::Plan;
 use super::file::SweepCell;
 use super::plan::TrainingMethod;
 
-/// Cells that differ in the seed alone and are left out.
+/// A skipped group of cells that differ only in their seed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Impossible {
-    /// Their name without the seed.
+    /// The cells' name without the seed.
     pub name: String,
-    /// Why.
+    /// The reason why they cannot be trained.
     pub problem: String,
 }
 
-/// The cells that can be trained, and the others. Looks at those of a row without a result, and at the tables that are made
-/// below `out`.
+/// Splits the cells into feasible and infeasible ones. Only rows without a result are checked, using tables that are
+/// built below `out`.
 ///
 /// # Errors
-/// If none can.
+/// If no cell is feasible.
 pub fn sort_out(
     cells: Vec<SweepCell>,
     (out, trainer): (&Path, TrainerKind),
@@ -54,7 +54,7 @@ pub fn sort_out(
     }
 }
 
-/// What agencies declare, by tables and by what a job reads of them.
+/// Cached declared record counts, by data source and data specification.
 type Records = BTreeMap<String, Vec<u64>>;
 
 fn check(

@@ -4,7 +4,7 @@ use statrs::distribution::{ContinuousCDF, StudentsT};
 
 use super::results::{Row, Run, moments};
 
-/// Half of the interval around the mean of so many values with this standard deviation: none around a single one.
+/// Returns the half-width of the interval around the mean of `count` values, or 0 for a single value.
 ///
 /// `t(0.975; n - 1) s / sqrt(n)` (Student 1908), which holds exactly if what is measured is normal over the seeds.
 pub fn half_width(deviation: f64, count: usize) -> f64 {
@@ -13,7 +13,7 @@ pub fn half_width(deviation: f64, count: usize) -> f64 {
     t.map_or(0.0, |t| t * deviation / (count as f64).sqrt())
 }
 
-/// Rows whose pairs are means and halves of their intervals, from those with standard deviations.
+/// Replaces the rows' standard deviations by interval half-widths.
 pub fn rows(rows: &[Row]) -> Vec<Row> {
     let mut rows = rows.to_vec();
     for Row { figures, seeds, .. } in &mut rows {

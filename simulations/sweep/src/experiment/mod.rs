@@ -1,7 +1,7 @@
 //! Sweeps: a scenario over several seeds, with lists of values of which every combination is trained and measured.
 //!
-//! A file becomes cells, which run through the same coordinator and engines as [`tributary_federation::rounds`] always does.
-//! Finished cells are kept: a run that was stopped goes on where it was, and several machines may share a results folder.
+//! A file becomes cells, which run through the same coordinator and engines as [`tributary_federation::rounds`] always
+//! does. Finished cells are cached, so an interrupted sweep resumes, and several machines may share a results folder.
 //! `simulate utility`, `inventory` and `language` are sweeps whose files are inside the program.
 
 pub(crate) mod built_in;
@@ -49,7 +49,7 @@ const RESULTS: [&str; 9] = [
     "against-epsilon.svg",
 ];
 
-/// What to do.
+/// The options of `simulate sweep`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
     /// A scenario, which may list values in `[[vary]]`; or an experiment that names one.
@@ -58,17 +58,17 @@ pub struct Options {
     /// Results folder.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Runs of each cell, at most 10000, in place of what the file says [default: 3].
+    /// Runs of each cell, at most 10000, overriding the file [default: 3].
     #[arg(long, value_name = "N")]
     pub seeds: Option<u32>,
-    /// Cells that are trained at once: more than one pays where agencies are few and rounds short.
+    /// Cells to train concurrently. More than one helps with few agencies and short rounds.
     #[arg(long, value_name = "N", default_value = "1")]
     pub jobs: NonZeroUsize,
-    /// Train one of N parts of the cells, from 0/N to N-1/N: for machines that share DIR. Whoever is last writes the
-    /// tables.
+    /// Train one of N parts of the cells, from 0/N to N-1/N, on machines that share DIR. The last task to finish writes
+    /// the tables.
     #[arg(long, value_name = "K/N")]
     pub task: Option<Task>,
-    /// One seed and a tenth of the rounds: only to see that it works.
+    /// Run a smoke test with one seed and a tenth of the rounds.
     #[arg(long)]
     pub quick: bool,
 }
@@ -79,11 +79,11 @@ impl Options {
     }
 }
 
-/// Does it. Returns the table of results, after writing it, every run and plots; `None` of a [`Task`] that leaves cells to
-/// others.
+/// Runs the sweep, writes its results and plots, and returns the table of results. Returns `None` for a [`Task`] if
+/// other tasks are unfinished.
 ///
 /// # Errors
-/// What is wrong with the file; or how many cells failed, after the others are trained and written.
+/// If the file is invalid. Failed cells are reported after the others have been trained and written.
 pub fn run(
     options: &Options,
     trainer: TrainerKind,
@@ -92,10 +92,11 @@ pub fn run(
     run_watched((options, None), trainer, tell, (&|_| (), &|_| ()))
 }
 
-/// Who hears of every cell that is done, and of those that are left out.
+/// Callbacks for finished cells and for infeasible ones.
 pub type Listeners<'a> = (&'a (dyn Fn(CellsDone) + Sync), &'a dyn Fn(&Impossible));
 
-/// As [`run`], where texts may be read with public files of another folder than the scenario names. `count` hears of every cell that is done, and `left_out` of those that cannot be trained, before any is.
+/// Like [`run`], with an optional folder of public files that overrides the scenario's. `count` is called after each
+/// finished cell, and `left_out` for each infeasible cell before training starts.
 ///
 /// # Errors
 /// As [`run`].
@@ -121,7 +122,7 @@ pub fn run_watched(
         cells.iter().filter_map(|one| runner.kept(one).transpose()).collect()
     };
     if options.task.is_none() {
-        // For whoever waits for the rest, or runs out of time before it is trained.
+        // Write the cached results first, so that they are available even if this run does not finish.
         let mut runs = kept()?;
         if !runs.is_empty() && runs.len() < cells.len() {
             write(&written, &mut runs, &cells, &impossible)?;
@@ -137,7 +138,7 @@ pub fn run_watched(
         for one in &cells {
             match runner.kept(one)? {
                 Some(run) => runs.push(run),
-                // Nobody waits for cells that have failed.
+                // Do not wait for failed cells.
                 None if runner.cache.has_failed(&one.cell.name, &runner.key(one)?) => {}
                 None => return failure.map_or(Ok(None), Err),
             }
@@ -163,8 +164,8 @@ pub fn count_cells(options: &Options) -> Result<usize, SimulationError> {
     Ok(options.cells(&Sweep::load(&options.file)?)?.len())
 }
 
-/// How a command ends that has `written` its results, or could not. Cells may have failed before: on a full disk it is
-/// often both, and both are told.
+/// Combines the cells' failure with the outcome of writing the results. A full disk often causes both, and both are
+/// reported.
 fn ended<T>(
     failure: Option<SimulationError>,
     written: Result<T, SimulationError>,

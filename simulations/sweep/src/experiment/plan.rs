@@ -1,6 +1,6 @@
-//! From what an experiment says to its cells: pieces of a job, and of its scenario, whose lists are gone through.
+//! Expands an experiment into cells by enumerating its lists of job and scenario settings.
 //!
-//! Runs nothing and knows no results.
+//! This module runs nothing and is independent of results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -14,36 +14,36 @@ use tributary_job::JobSpec;
 use super::sections;
 use super::vary::{combined, variants};
 
-/// What a file says.
+/// The sweep settings of a file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Experiment {
-    /// What every cell starts from, relative to the file. Absent where that is the file itself.
+    /// The base scenario, relative to the file. Absent if the file is itself the scenario.
     pub scenario: Option<PathBuf>,
     seeds: Seeds,
     /// Whether every run begins with the job's own initial model. Otherwise the seed chooses that, too.
     same_start: bool,
-    /// What is trained without federation and without privacy.
+    /// The baselines to train, without federation or privacy.
     compare: Vec<TrainingMethod>,
-    /// With what. The job's own network is trained once, and not with every seed.
+    /// The models used for baselines. With `same-network`, each is trained once rather than per seed.
     pub comparisons: Contest,
-    /// How they train in the place of that, where the model reads texts.
+    /// Training schedules that replace `comparisons` for text models.
     passes: BTreeMap<TrainingMethod, Passes>,
-    /// Points of a learning curve, about; 0 for none.
+    /// Approximate number of points on a learning curve; 0 for none.
     pub curve: Option<u32>,
-    /// What a quick look changes in every job, in the place of a tenth of the rounds.
+    /// Job overrides for `--quick`, instead of a tenth of the rounds.
     quick: Option<Table>,
     /// Whether each agency has held-out records of its own, in `AGENCY/test.csv`.
     pub sites: bool,
-    /// Pieces of the job. A list stands for a cell with each of its values, several for all combinations.
+    /// Job overrides. A list gives one cell per value, and several lists give all combinations.
     vary: Vec<Table>,
-    /// Settings of privacy that the job's file does not have. Mode `none` brings its own, and no cell of another mode may
-    /// take these.
+    /// Privacy settings that the job file omits. Mode `none` fills in placeholders, which cells of other modes must not
+    /// inherit.
     #[serde(skip)]
     pub not_given: Vec<&'static str>,
 }
 
-/// Runs of each cell: so many, with the seeds 0, 1, 2 and so on, or one with each of these.
+/// The seeds of each cell: a count, which means 0, 1, 2 and so on, or an explicit list.
 #[derive(Debug, Deserialize)]
 #[serde(untagged, expecting = "a number of runs, or a list of seeds")]
 enum Seeds {
@@ -57,13 +57,13 @@ impl Default for Seeds {
     }
 }
 
-/// Most runs of a cell: all are in memory before the first begins.
+/// Maximum seeds per cell. All runs are held in memory before the first starts.
 const MOST: u32 = 10_000;
 
-/// A quick look has so many times fewer rounds.
+/// Factor by which `--quick` reduces the rounds.
 const QUICK: u32 = 10;
 
-/// So many seeds.
+/// Returns the seeds `0..count`.
 fn first(count: u32) -> Result<Vec<u32>, String> {
     match count <= MOST {
         true => Ok((0..count).collect()),
@@ -71,7 +71,7 @@ fn first(count: u32) -> Result<Vec<u32>, String> {
     }
 }
 
-/// What is trained.
+/// How a cell's model is trained.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TrainingMethod {
@@ -87,30 +87,30 @@ pub enum TrainingMethod {
 }
 
 impl TrainingMethod {
-    /// As files call it.
+    /// Returns the name used in files.
     pub fn name(self) -> String {
         format!("{self:?}").to_lowercase()
     }
 }
 
-/// One training.
+/// One training run of a sweep.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cell {
     /// Name of its files.
     pub name: String,
-    /// Mode or algorithm, and in what else the cells differ but epsilon.
+    /// The mode or algorithm, followed by the varied settings other than epsilon.
     pub label: String,
     pub what: TrainingMethod,
     pub job: JobSpec,
-    /// Of samples and noise.
+    /// Seed of sampling and noise.
     pub seed: u32,
-    /// Which value of each list this is, but for mode and epsilon.
+    /// The values of the varied settings, except mode and epsilon.
     pub settings: BTreeMap<String, String>,
-    /// Every value that its list gives, also where no other cell of the list has another one.
+    /// The values that its `[[vary]]` entry sets, including those that do not vary.
     pub given: BTreeMap<String, String>,
     /// The scenario that it runs in, without job and seed.
     pub scenario: Table,
-    /// How a comparison trains, where the file says so.
+    /// A baseline's training schedule, if the file gives one.
     pub passes: Option<Passes>,
 }
 
@@ -127,7 +127,7 @@ impl Experiment {
         tributary_settings::read::<Self>(text).map_err(|e| e.to_string())?.checked()
     }
 
-    /// Reads what a scenario's file says besides the scenario.
+    /// Parses the sweep keys of a scenario file.
     pub fn of(keys: Table) -> Result<Self, String> {
         if keys.get("vary").is_some_and(Value::is_table) {
             return Err("vary: there may be several: write [[vary]] and not [vary]".into());
@@ -146,7 +146,7 @@ impl Experiment {
         }
     }
 
-    /// Makes a cell that of a quick look.
+    /// Shortens a cell for `--quick`.
     pub fn shorten(&self, cell: &mut Cell) -> Result<(), String> {
         if let Some(piece) = &self.quick {
             cell.job = combined(&as_table(&cell.job)?, piece.clone())?;
@@ -157,8 +157,8 @@ impl Experiment {
         Ok(())
     }
 
-    /// The cells in the order of their rows: comparisons, then by label, epsilon and seed. `scenario`: what they run in,
-    /// without job and seed. `seeds` takes the place of what the file says.
+    /// Returns the cells in row order: baselines first, then by label, epsilon and seed. `scenario` is the base
+    /// scenario without job and seed. `seeds` overrides the file.
     pub fn cells(
         &self,
         name: &str,
@@ -170,13 +170,13 @@ impl Experiment {
             (Some(count), _) => first(count)?,
             (None, Seeds::Count(count)) => first(*count)?,
             (None, Seeds::These(seeds)) => {
-                // The same run again would say nothing new, and make intervals too narrow.
+                // A repeated seed adds no information and would make intervals too narrow.
                 let mut seen = BTreeSet::new();
                 seeds.iter().copied().filter(|seed| seen.insert(*seed)).collect()
             }
         };
         if !self.passes.is_empty() && job.data.text.is_none() {
-            return Err("passes: are for models of texts; others train until nothing helps".into());
+            return Err("passes: are for models of texts; others train to convergence".into());
         }
         let (mut base, mut plain) = (as_table(job)?, Table::new());
         plain.insert("privacy".into(), Table::from_iter([("mode".into(), "none".into())]).into());
@@ -193,10 +193,10 @@ impl Experiment {
             let epsilon = |row: &Cell| row.job.privacy.epsilon.unwrap_or_default();
             place(a).cmp(&place(b)).then(epsilon(a).total_cmp(&epsilon(b)))
         });
-        // Without noise one epsilon is like another.
+        // Without noise, cells that differ only in epsilon are identical.
         rows.dedup();
         if let Some(pair) = rows.windows(2).find(|pair| pair[0].name == pair[1].name) {
-            let problem = "stands for two jobs: give one of them a `name` in its [[vary]]";
+            let problem = "identifies two jobs: give one of them a `name` in its [[vary]]";
             return Err(format!("vary: {:?} {problem}", pair[0].name));
         }
         let first = rows.first().map(|row| (row.scenario.clone(), row.settings.clone()));
@@ -244,7 +244,7 @@ mod tests {
     use super::*;
     use crate::experiment::results::Row;
 
-    /// Those of the first combination, whichever that is.
+    /// Baselines use the tables of the first combination.
     #[test]
     fn a_comparison_says_on_which_tables_it_was_trained() {
         let job = JobSpec::from_toml(include_str!("../../../scenarios/toy-job.toml")).unwrap();

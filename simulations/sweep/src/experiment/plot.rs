@@ -1,4 +1,4 @@
-//! Plots of results, each a file of its own; none without anything to draw.
+//! Renders plots of a sweep's results, each as its own file. A plot without data is omitted.
 
 use tributary_render::chart::{Chart, Mark};
 use tributary_results::report::ends;
@@ -7,8 +7,8 @@ use super::intervals;
 use super::plan::TrainingMethod;
 use super::results::{FIGURES, Row, Run};
 
-/// A row for each result, with a dot for each of these figures; without any, for the one that rows are compared by.
-/// `spread` says what their whiskers are.
+/// Plots each result row with one dot per metric in `figures`, or for the primary metric if that is empty. `spread`
+/// names what the whiskers show.
 pub fn comparison(rows: &[Row], figures: &[&str], spread: &str) -> Option<String> {
     let mut chart = Chart::new(title(rows.first()?), "");
     for row in rows {
@@ -58,7 +58,8 @@ pub fn learning(rows: &[Row], runs: &[Run]) -> Option<String> {
     (!chart.is_empty()).then(|| lines(chart, below))
 }
 
-/// A spread may take as much room again as the values; what is wider runs off the edge.
+/// Renders a line chart. Intervals may extend the axis by the range of the values on each side, and are clipped beyond
+/// that.
 fn lines(mut chart: Chart, below: &str) -> String {
     let values = || chart.marks.iter().chain(&chart.levels).filter_map(|mark| mark.value);
     let ((low, high), (least, most)) = (ends(values()), ends(spreads(&chart).chain(values())));
@@ -93,7 +94,7 @@ mod tests {
         Run { mode: mode.to_owned(), accuracy: Some(accuracy), curve, ..Run::default() }
     }
 
-    /// What would lie outside is drawn on the edge, and so is shorter.
+    /// An interval outside the axis would be clipped, and so look too short.
     #[test]
     fn the_axis_holds_all_intervals() {
         let both = |mean: f64| [-0.05, 0.05].map(|off| run(&mean.to_string(), mean + off));

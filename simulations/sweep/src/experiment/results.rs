@@ -1,4 +1,4 @@
-//! What the runs came to: as rows with mean and spread, and as tables for people and programs.
+//! The results of a sweep: single runs, rows with mean and spread over seeds, and their tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,28 +12,28 @@ use super::vary::{self, without};
 pub const COLUMNS: &str = "problem,what,mode,target,seed,accuracy,auc,bits,epsilon,delta,\
                        noise_multiplier,rounds,sampling_rate,clip_norm,seconds";
 
-/// What is said of [`Run::explained`].
+/// The display name of [`Run::explained`].
 const EXPLAINED: &str = "share explained";
 
-/// What one agency's own held-out records say.
+/// Metrics on one agency's own held-out records.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Site {
-    /// Share of them that are right.
+    /// Fraction of correct predictions.
     pub accuracy: f64,
-    /// Area under the ROC curve, of binary labels of both kinds.
+    /// Area under the ROC curve, if the label is binary and both classes occur.
     pub auc: Option<f64>,
 }
 
-/// How good the probabilities are that agencies have for their own held-out records.
+/// Metrics of the agencies' predictions on their own held-out records.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Quality {
     /// Area under the ROC curve over all of these records.
     pub auc: f64,
-    /// Share of them that are right at one half.
+    /// Accuracy over all these records, at threshold 0.5.
     pub accuracy: f64,
-    /// Mean of the areas within each agency that can train by itself and has held-out records of both kinds.
+    /// Mean AUC within each agency that can train alone and has held-out records of both classes.
     pub own_auc: f64,
-    /// Mean of the shares that are right, of the same agencies.
+    /// Mean accuracy within the same agencies.
     pub own_accuracy: f64,
 }
 
@@ -43,31 +43,31 @@ pub struct Quality {
 pub struct Run {
     /// The experiment.
     pub problem: String,
-    /// That of its cell, which its files have, too.
+    /// The cell's name, which is also used for its files.
     pub name: String,
     pub what: TrainingMethod,
-    /// Privacy mode or algorithm, and what else differs.
+    /// The privacy mode or algorithm, followed by the varied settings.
     pub mode: String,
     /// Epsilon that was asked for.
     pub target: Option<f64>,
     pub seed: u32,
-    /// Share of the held-out records (of a language model, tokens) that are right; absent where numbers are learned.
+    /// Accuracy on the held-out records, or per token for a language model; absent for regression.
     pub accuracy: Option<f64>,
     /// Area under the ROC curve, of binary labels.
     pub auc: Option<f64>,
     /// On each agency's own held-out records, where it has any.
     pub sites: BTreeMap<String, Site>,
-    /// Epsilon of the plan: what the agencies' books reserve.
+    /// The plan's epsilon, which the agencies reserve in their budget ledgers.
     pub epsilon: Option<f64>,
     pub delta: f64,
     pub noise_multiplier: Option<f64>,
     pub rounds: u32,
     pub sampling_rate: f64,
     pub clip_norm: f64,
-    /// Of the first and the last round.
+    /// Learning rates of the first and last round.
     pub learning_rate: (f32, f32),
     pub momentum: f32,
-    /// Middle wall-clock time of a secure round, training at all nodes included.
+    /// Median wall-clock time of a secure round, training at all nodes included.
     pub round_millis: Option<f64>,
     /// Wall-clock time.
     pub seconds: f64,
@@ -76,36 +76,36 @@ pub struct Run {
     /// Bits per token, of a language model.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bits: Option<f64>,
-    /// Mean squared error on the held-out records, where numbers are learned.
+    /// Mean squared error on the held-out records, for regression.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub squared_error: Option<f64>,
-    /// Where the label is a number the coefficient of determination (R squared), of a count the explained deviance.
+    /// R squared for a numeric label, or the explained deviance for a count.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub explained: Option<f64>,
-    /// Share of the records with a backdoor's trigger that the model takes for what the attackers want.
+    /// Fraction of the triggered records that are predicted as the backdoor's target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backdoor_success: Option<f64>,
-    /// Where agencies may add an offset of their own to a model's logits: without it, and with it.
+    /// Metrics without and with per-agency logit offsets, where these are used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quality: Option<Quality>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub with_offsets: Option<Quality>,
-    /// Bits, share explained, squared error, AUC or accuracy after so many rounds.
+    /// The primary metric by number of completed rounds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub curve: Vec<(u32, f64)>,
-    /// Epsilon in the agencies' books after each secure round, where there is a curve.
+    /// Epsilon charged after each secure round, if a curve is recorded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub epsilon_by_round: Vec<f64>,
-    /// What else this run has from a list of the experiment.
+    /// The values of the other varied settings.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
-    /// Every value that its list gives. Others may give another one, or none.
+    /// The values that the run's `[[vary]]` entry sets. Other entries may set different values, or none.
     #[serde(skip)]
     pub given: BTreeMap<String, String>,
 }
 
 impl Run {
-    /// Of a cell, before anything is measured. `problem` is the name of its sweep.
+    /// Creates a cell's run without measurements. `problem` is the name of its sweep.
     pub fn of(problem: &str, cell: &Cell, key: &str) -> Self {
         Self {
             problem: problem.to_owned(),
@@ -129,7 +129,7 @@ impl Run {
         (!accuracies.is_empty()).then(|| moments(&accuracies).0)
     }
 
-    /// As programs read it: with mode or algorithm alone, as the settings have columns of their own.
+    /// Returns a copy for export, whose `mode` omits the settings because they have their own columns.
     pub fn for_programs(&self) -> Self {
         Self { mode: without(&self.settings, &self.mode).to_owned(), ..self.clone() }
     }
@@ -151,15 +151,14 @@ pub struct Row {
     /// The largest epsilon of a plan.
     pub epsilon: Option<f64>,
     pub round_millis: Option<f64>,
-    /// Those of its runs.
+    /// The varied settings of the row's runs.
     #[serde(skip)]
     pub settings: BTreeMap<String, String>,
 }
 
 impl Row {
-    /// What rows are compared by, and what that is called: bits of language models, what is explained where the label is a
-    /// number or a count, the squared error where numbers are
-    /// learned, the mean accuracy of the sites where they measure, else the AUC or the accuracy.
+    /// Returns the primary metric and its name. The first available one is used: bits per token, explained share,
+    /// squared error, mean accuracy of the sites, AUC or accuracy.
     pub fn quality(&self) -> ((f64, f64), &'static str) {
         let order = [
             ("bits", "bits per token"),
@@ -177,7 +176,7 @@ impl Row {
         *self.figures.get(name)?
     }
 
-    /// What was trained, in a few words; of comparisons also on which tables, where there are several.
+    /// Returns a short label. For a baseline it includes the data settings, if those vary.
     pub fn label(&self) -> String {
         let what = match self.what {
             TrainingMethod::Pooled => "pooled",
@@ -227,11 +226,10 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
     rows
 }
 
-/// What runs are measured by: its name for programs and for people, a factor and digits after the point for these, and
-/// where a run has it.
+/// A metric: its column name, display name, display factor, decimal places and accessor.
 pub type Figure = (&'static str, &'static str, f64, usize, fn(&Run) -> Option<f64>);
 
-/// Each is a column where a run has it.
+/// All metrics. Each becomes a column if any run has it.
 pub const FIGURES: [Figure; 10] = [
     ("accuracy", "accuracy, %", 100.0, 1, |run| run.accuracy),
     ("explained", EXPLAINED, 1.0, 3, |run| run.explained),
@@ -245,7 +243,7 @@ pub const FIGURES: [Figure; 10] = [
     ("own_auc", "AUC within an agency", 1.0, 3, |run| Some(run.quality?.own_auc)),
 ];
 
-/// Those that any of these rows has.
+/// Returns the metrics that any of these rows has.
 pub fn figures(rows: &[Row]) -> Vec<Figure> {
     let has = |(name, ..): &Figure| rows.iter().any(|row| row.figure(name).is_some());
     FIGURES.into_iter().filter(has).collect()
@@ -320,7 +318,7 @@ fn by_site(rows: &[Row], runs: &[Run]) -> String {
     )
 }
 
-/// The settings in which any runs differ, and that no column has anyway.
+/// Returns the varied settings that are not already standard columns.
 pub fn settings(runs: &[Run]) -> BTreeSet<&str> {
     let names = runs.iter().flat_map(|run| run.settings.keys()).map(String::as_str);
     names.filter(|name| COLUMNS.split(',').all(|column| column != *name)).collect()

@@ -1,6 +1,6 @@
-//! Trains cells and measures them on records that nobody trained on.
+//! Trains cells and evaluates them on held-out records.
 //!
-//! What a result depends on is job, tables, seed and trainer: a change of any of them computes it again.
+//! A result depends on the job, tables, seed and trainer, and is recomputed if any of them changes.
 
 use std::num::NonZeroUsize;
 use std::time::Instant;
@@ -26,13 +26,13 @@ use super::plan::{Cell, TrainingMethod};
 use super::results::{Run, Site};
 use crate::cells::{CellsDone, ProgressCallback, ResultCache, Trained};
 
-/// Points of a learning curve, about, where the sweep does not say.
+/// Default approximate number of points on a learning curve.
 const CURVE: u32 = 10;
 
 /// The runs that have a result, and how many failed and why.
 pub type Finished = (Vec<Run>, Option<SimulationError>);
 
-/// What the cells of one sweep share.
+/// The state shared by all cells of a sweep.
 #[derive(Debug)]
 pub struct Runner<'a> {
     pub sweep: &'a Sweep,
@@ -43,7 +43,7 @@ pub struct Runner<'a> {
 }
 
 impl<'a> Runner<'a> {
-    /// With what is kept in a results folder.
+    /// Creates a runner that uses the results folder's cache.
     pub fn new(
         sweep: &'a Sweep,
         written: &'a Written,
@@ -64,16 +64,17 @@ impl<'a> Runner<'a> {
         let tables = one.source.digest(self.written.root())?;
         let mut parts =
             vec![tables.as_str(), &name, self.trainer.name(), env!("CARGO_PKG_VERSION")];
-        // Whether sums are masked changes no bit of them.
+        // Masking does not change the sums, so the protocol alone does not change the key.
         let mut usual = conditions.clone();
         (usual.participation, usual.defence) = Default::default();
         usual.attacks.clear();
         let faults = (!usual.faults.is_empty()).then(|| format!("{:?}", usual.faults));
         let others = (usual != *conditions).then(|| format!("{conditions:?}"));
-        // The result has them, too. Names of federated cells tell them apart already.
+        // A baseline's result stores its settings, so they enter the key. A federated cell's name already contains
+        // them.
         let is_told = cell.what != TrainingMethod::Federated && !cell.settings.is_empty();
         let settings = is_told.then(|| format!("{:?}", cell.settings));
-        // Keys from before the setting stay as they are.
+        // Preserve the keys of results cached before the `curve` setting existed.
         let experiment = &self.sweep.experiment;
         let before = if matches!(experiment.comparisons, Contest::SameNetwork) { 0 } else { CURVE };
         let points = experiment.curve.unwrap_or(CURVE);
@@ -85,12 +86,12 @@ impl<'a> Runner<'a> {
         result_key::key("tributary/utility/v1", &cell.job, &parts)
     }
 
-    /// The result of a cell, if one is kept.
+    /// Returns a cell's cached result, if any.
     pub fn kept(&self, one: &SweepCell) -> Result<Option<Run>, SimulationError> {
         Ok(self.cache.find(&one.cell.name, &self.key(one)?))
     }
 
-    /// Lets `train` fill in the runs of those cells that are not kept, `jobs` at once.
+    /// Calls `train` for each cell without a cached result, `jobs` at a time.
     pub fn run(
         &self,
         cells: &[&SweepCell],
@@ -162,14 +163,14 @@ impl<'a> Runner<'a> {
         for (at, measured) in measured.iter().enumerate() {
             let agency = at.checked_sub(1).and_then(|at| job.agencies.get(at));
             if job.data.answers_are_numbers() {
-                // Sites are compared by what is right.
+                // Sites are compared by accuracy, which regression lacks.
                 if agency.is_none() {
                     run.squared_error = Some(defined(measured.log_loss)?);
                     run.explained = measured.errors.and_then(|errors| errors.explained);
                 }
                 continue;
             }
-            // A prediction that is no number counts as wrong: only the loss tells that the model has diverged.
+            // A NaN prediction merely counts as wrong, so only the loss reveals divergence.
             defined(measured.log_loss)?;
             let accuracy = defined(measured.accuracy)?;
             match agency {
@@ -185,7 +186,7 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// Trains on the texts of a group of agencies in one place. The model of all of them has a learning curve.
+    /// Trains centrally on the texts of a group of agencies. The pooled model also records a learning curve.
     fn in_passes(
         &self,
         (job, passes): (&JobSpec, &Passes),
@@ -210,7 +211,7 @@ impl<'a> Runner<'a> {
         tests.iter().map(|table| Ok(measure(trainer.as_mut(), &model, table)?)).collect()
     }
 
-    /// Runs the federation of a cell, and notes with what. `visit` sees each state as it is replayed.
+    /// Runs a cell's federation and records its hyperparameters in `run`. `visit` receives each replayed state.
     pub fn federate(
         &self,
         (cell, conditions): (&Cell, &Conditions),
@@ -256,7 +257,7 @@ impl<'a> Runner<'a> {
             let (round, every) = (state.completed, plan.rounds.div_ceil(points.max(1)));
             tell(&format!("{}: checking round {round} of {}", cell.name, plan.rounds));
             let due = round > 0 && (round.is_multiple_of(every) || round == plan.rounds);
-            // Of tensors that stay at the agencies only the last are known.
+            // Personalised tensors are available only for the final state.
             if due && points > 0 && plan.personal.is_none() {
                 let measured = measure(&state.parameters, &state.normalisation, &tables.test)?;
                 curve.push((round, quality(job, &measured)?));
@@ -275,7 +276,8 @@ impl<'a> Runner<'a> {
         let sites = sites.collect::<Result<Vec<_>, _>>()?;
         let whole = match (own.is_empty(), sites.is_empty()) {
             (true, _) => on(None, &tables.test)?,
-            // Every record by its own agency's model; ranks of several models are not comparable.
+            // Each record is predicted by its own agency's model. AUC is omitted because different models' scores are
+            // not comparable.
             (false, false) => Evaluation { auc: None, ..together(&sites) },
             (false, true) => {
                 let each = own.keys().map(|agency| on(Some(agency), &tables.test));
@@ -307,7 +309,7 @@ pub fn write_jobs(written: &Written, cells: &[SweepCell]) -> Result<(), Simulati
     written.put(&files)
 }
 
-/// What a learning curve shows.
+/// Returns the metric that a learning curve shows.
 fn quality(job: &JobSpec, measured: &Evaluation) -> Result<f64, SimulationError> {
     let error = measured.log_loss.filter(|_| job.data.learns_numbers());
     let explained = measured.errors.and_then(|errors| errors.explained);
@@ -320,7 +322,7 @@ fn bits(job: &JobSpec, measured: &Evaluation) -> Option<f64> {
     nats.map(|nats| nats / std::f64::consts::LN_2)
 }
 
-/// A quality that is there.
+/// Returns a metric's value, or an error if it is missing or not finite.
 fn defined(quality: Option<f64>) -> Result<f64, SimulationError> {
     quality.filter(|value| value.is_finite()).ok_or_else(|| {
         let problem = "the quality on the held-out records is not defined: the model has diverged, or \

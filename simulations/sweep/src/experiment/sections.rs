@@ -1,6 +1,6 @@
-//! What a combination changes in the scenario itself: in its partition, participation, attacks or defence.
+//! Applies a combination's overrides to the scenario's partition, participation, attacks or defence.
 //!
-//! Works on TOML. What is wrong with a setting, the scenario's own reader says.
+//! This module works on raw TOML. The scenario parser validates the result.
 
 use toml::{Table, Value};
 
@@ -23,28 +23,27 @@ pub const SECTIONS: [&str; 10] = [
 /// Parts that are lists of tables themselves.
 const MANY: [&str; 2] = ["attacks", "faults"];
 
-/// Stands for a part that is not there.
+/// The value that removes a section.
 const NONE: &str = "none";
 
-/// Gives a part that has two spellings the one of this file.
+/// Renames the key `defense` to `defence`.
 pub fn spelt_alike(table: &mut Table) {
     let defence = table.remove("defense").map(|value| ("defence".to_owned(), value));
     table.extend(defence);
 }
 
-/// The parts of which a piece lists whole alternatives.
+/// Returns the sections for which a `[[vary]]` entry lists complete alternatives.
 pub fn listed(piece: &Table) -> Vec<String> {
     let lists = piece.iter().filter(|(_, value)| value.is_array());
     lists.map(|(name, _)| name.clone()).collect()
 }
 
-/// What a combination says about the scenario, and the rest of it, which is about the job.
+/// Splits a combination into scenario overrides and job overrides.
 pub fn split(combination: Table) -> (Table, Table) {
     combination.into_iter().partition(|(name, _)| SECTIONS.contains(&name.as_str()))
 }
 
-/// A scenario with what a combination says in place of its own. Parts of which whole alternatives are `listed` are
-/// replaced; others keep what is not named.
+/// Applies overrides to a scenario. The `listed` sections are replaced entirely; the others are merged.
 pub fn changed(mut scenario: Table, own: Table, listed: &[String]) -> Table {
     for (name, value) in own {
         let none = value.as_str() == Some(NONE);
@@ -57,7 +56,7 @@ pub fn changed(mut scenario: Table, own: Table, listed: &[String]) -> Table {
         let many = MANY.contains(&name.as_str());
         match value {
             Value::Table(own) if many => match scenario.get_mut(&name) {
-                // A setting of each of them.
+                // Apply the override to every entry of the list.
                 Some(Value::Array(all)) => {
                     let tables = all.iter_mut().filter_map(Value::as_table_mut);
                     tables.for_each(|one| merge(one, own.clone()));
@@ -70,7 +69,7 @@ pub fn changed(mut scenario: Table, own: Table, listed: &[String]) -> Table {
     scenario
 }
 
-/// The scenario of a cell for those that only compare: with all agencies that the `base` has, and nobody who disturbs.
+/// Returns the scenario for baselines: all agencies of `base`, without partial participation, attacks or defence.
 pub fn undisturbed(mut scenario: Table, base: &Table) -> Table {
     for name in ["agencies", "participation", "attacks", "defence", "protocol"] {
         scenario.remove(name);
@@ -80,7 +79,7 @@ pub fn undisturbed(mut scenario: Table, base: &Table) -> Table {
     scenario
 }
 
-/// Whether a setting is about the tables, from which those that only compare learn, too.
+/// Returns whether a setting affects the tables, and therefore the baselines too.
 pub fn is_of_tables(setting: &str) -> bool {
     let section = setting.split('.').next().unwrap_or_default();
     section == "partition" || section.starts_with("synthetic")

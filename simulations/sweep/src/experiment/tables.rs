@@ -1,7 +1,7 @@
-//! Where the tables of a sweep's cells come from: a folder that is there, or a scenario that deals them out, makes them
-//! up or spoils them. Then they are made once, for all cells and tasks that want the same.
+//! Provides the tables of a sweep's cells, from an existing folder or from a scenario that partitions, generates or
+//! poisons them. Derived tables are built once and shared by all cells and tasks.
 //!
-//! Knows no cell, and of a scenario only which parts cannot change a table.
+//! This module is independent of cells. It only needs to know which scenario sections cannot affect tables.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -38,20 +38,20 @@ pub struct Sources<'a> {
 #[derive(Debug)]
 pub struct Source {
     scenario: Scenario,
-    /// Hash of all that they are made from, and the name of their folder.
+    /// Hash of all inputs of the tables, which also names their folder.
     id: String,
     drawn: bool,
     digest: OnceLock<String>,
 }
 
 impl<'a> Sources<'a> {
-    /// None yet.
+    /// Creates an empty set of sources.
     pub fn new(path: &'a Path, agencies: Option<&'a Value>) -> Self {
         Self { path, agencies, found: BTreeMap::new(), files: BTreeMap::new() }
     }
 
-    /// The one of a cell that runs in this scenario, as it was read. Where tables are not spoilt, cells share them however
-    /// many agencies they take: they are measured on the same records.
+    /// Returns the source for a cell with this scenario. Unless tables are poisoned, cells share them regardless of
+    /// their number of agencies, so that all are evaluated on the same records.
     pub fn of(
         &mut self,
         mut scenario: Table,
@@ -63,7 +63,7 @@ impl<'a> Sources<'a> {
         if !drawn {
             scenario.insert("seed".to_owned(), Value::Integer(0));
         }
-        // An attack is a share of those that take part.
+        // Attackers are a share of the participating agencies, so poisoned tables depend on their number.
         if !spoilt {
             scenario.remove("attacks");
             scenario.remove("agencies");
@@ -75,7 +75,7 @@ impl<'a> Sources<'a> {
             return Ok(Arc::clone(source));
         }
         let read = parse(&text, self.path)?;
-        // Tables that agencies' readers do not take as they are have copies.
+        // Tables that need format conversion are copied.
         let copied = |own: &OwnTables| !own.are_plain(&read.job);
         let drawn = drawn || matches!(&read.source, DataSource::Folder(own) if copied(own));
         let mut parts = vec![env!("CARGO_PKG_VERSION").to_owned(), text.clone()];
@@ -118,7 +118,7 @@ impl<'a> Sources<'a> {
 }
 
 impl Source {
-    /// Agencies that are lost for a while.
+    /// Returns the scenario's scheduled crashes.
     pub fn faults(&self) -> &[Fault] {
         &self.scenario.conditions.faults
     }
@@ -140,7 +140,7 @@ impl Source {
         Ok(self.digest.get_or_init(|| found).clone())
     }
 
-    /// The tables. What is not there yet is made below `out`, by whoever comes first; others wait for it.
+    /// Returns the tables. The first process to need missing tables builds them below `out`, while others wait.
     pub fn data(&self, out: &Path) -> Result<DataDir, SimulationError> {
         let data = self.found_or_made(out)?.with_assets(self.scenario.assets.as_deref());
         Ok(match &self.scenario.source {
@@ -162,8 +162,8 @@ impl Source {
             return Ok(DataDir::new(place));
         }
         let lock = File::create(&path).map_err(SimulationError::io(&path))?;
-        // The system lets go of it when its holder ends, however that ends. On a file system without locks several make
-        // the same tables, which costs their time and nothing else.
+        // The operating system releases the lock however its holder ends. Without file locks, several processes build
+        // the same tables, which only wastes time.
         let _ = lock.lock();
         if place.is_dir() {
             drop(fs::remove_file(&path));
@@ -183,7 +183,7 @@ impl Source {
     }
 }
 
-/// Reads a scenario whose text nobody has seen: lines in it say nothing.
+/// Parses a generated scenario text. Errors omit line numbers, which would mean nothing to the user.
 pub fn parse(text: &str, path: &Path) -> Result<Scenario, SimulationError> {
     Scenario::parse(text, path).map_err(|error| match error {
         SimulationError::Scenario { path, problem } if problem.starts_with(LINE_FIELD) => {

@@ -10,7 +10,7 @@ pub struct Task {
 }
 
 impl Task {
-    /// Whether this cell, counted from 0, is one of its own.
+    /// Whether the cell with this zero-based index belongs to the task.
     pub fn has(self, cell: usize) -> bool {
         cell % self.count == self.index
     }

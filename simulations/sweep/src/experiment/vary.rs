@@ -1,7 +1,6 @@
-//! Jobs that differ in some settings: every combination of the values that a piece of a job lists.
+//! Expands a `[[vary]]` entry into one job per combination of its listed values.
 //!
-//! Works on TOML. What is wrong with a setting, the job's own reader says; that of scenarios, where the piece has
-//! settings of these.
+//! This module works on raw TOML. The job and scenario parsers validate the result.
 
 use std::collections::BTreeMap;
 
@@ -18,17 +17,17 @@ use tributary_scenario_loader::keys::SHORT;
 /// What each algorithm changes in a job.
 const ALGORITHMS: &str = include_str!("algorithms.toml");
 
-/// What else a piece may have.
+/// The other keys allowed in a `[[vary]]` entry.
 const OTHERS: &str =
     "name algorithm agencies data model training privacy evaluation secure_aggregation";
 
-/// Most letters of a cell's name.
+/// Maximum length of a cell's name before it is shortened with a hash.
 const LONGEST: usize = 180;
 
-/// How much noise there is, and what shapes it.
+/// Noise settings: two that set its amount, then two that shape it.
 const NOISE: [&str; 4] = ["epsilon", "noise_multiplier", "adaptive_clip", "compact"];
 
-/// A cell for each combination, without its seed. A piece may have settings of the `scenario`, too.
+/// Returns one cell, without a seed, per combination. The entry may also override settings of the `scenario`.
 pub fn variants(piece: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cell>, String> {
     let mut piece = piece.clone();
     sections::spelt_alike(&mut piece);
@@ -43,12 +42,12 @@ pub fn variants(piece: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cel
     let others = || OTHERS.split(' ').chain(sections::SECTIONS);
     if let Some(name) = piece.keys().find(|name| others().all(|other| other != *name)) {
         if matches!(name.as_str(), "seed" | "seeds") {
-            return Err(format!("vary: {name}: stands before all sections, as in seeds = [1, 2]"));
+            return Err(format!("vary: {name}: must come before all sections, as in seeds = [1, 2]"));
         }
-        // Without its section a setting is not known, and often the section is all that is missing.
+        // An unknown setting often just lacks its section prefix.
         let mut parts = base.iter().chain(scenario);
         if let Some((part, _)) = parts.find(|(_, part)| part.get(name.as_str()).is_some()) {
-            return Err(format!("vary: unknown setting `{name}`, is `{part}.{name}` meant?"));
+            return Err(format!("vary: unknown setting `{name}`; did you mean `{part}.{name}`?"));
         }
         let short = SHORT.iter().flat_map(|(_, names)| names.iter().copied());
         return Err(unknown("setting", name, short.chain(others()).collect()));
@@ -94,7 +93,7 @@ pub fn variants(piece: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cel
     pieces.iter().zip(&values).map(cell).collect()
 }
 
-/// The job with what a piece says in place of its own.
+/// Applies the overrides in `piece` to the base job.
 pub fn combined(base: &Table, mut piece: Table) -> Result<JobSpec, String> {
     let mut job = base.clone();
     piece.remove("name");
@@ -109,7 +108,7 @@ pub fn combined(base: &Table, mut piece: Table) -> Result<JobSpec, String> {
         }
     }
     if let Some(Value::Integer(count)) = piece.get("agencies") {
-        // The first so many.
+        // A number selects the job's first agencies.
         let names = job.get("agencies").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
         let first = usize::try_from(*count).ok().and_then(|count| names.get(..count));
         let problem = || format!("vary: {count} agencies, but the job names {}", names.len());
@@ -123,26 +122,26 @@ pub fn combined(base: &Table, mut piece: Table) -> Result<JobSpec, String> {
     merge(&mut job, piece);
     let text = toml::to_string(&job).map_err(|e| e.to_string())?;
     JobSpec::from_toml(&text).map_err(|e| {
-        // Where the job has the name that was meant already, its reader lists them all.
+        // If the job already has the intended key, the parser lists all keys instead of suggesting one.
         let problem = e.to_string();
         match nearest_alternative(&problem) {
-            Some(meant) => format!("{problem}; is `{meant}` meant?"),
+            Some(meant) => format!("{problem}; did you mean `{meant}`?"),
             // Each entry of a list is a value of its own here.
             None if expects_list(&problem) => {
-                format!("{problem}: give each value brackets of its own, like [[8], [32, 32]]")
+                format!("{problem}: give each value its own brackets, like [[8], [32, 32]]")
             }
             None => problem,
         }
     })
 }
 
-/// Whether a piece asks for no differential privacy.
+/// Whether a job fragment disables differential privacy.
 fn is_plain(piece: &Table) -> bool {
     let mode = piece.get("privacy").and_then(|privacy| privacy.get("mode"));
     mode.and_then(Value::as_str) == Some("none")
 }
 
-/// What a label says behind mode or algorithm.
+/// Formats settings as the suffix of a label.
 pub fn in_words(settings: &BTreeMap<String, String>) -> String {
     let others = settings.iter().filter(|(name, _)| *name != "algorithm");
     others.map(|(name, value)| format!(", {name} {value}")).collect()
@@ -153,7 +152,7 @@ pub fn without<'a>(settings: &BTreeMap<String, String>, label: &'a str) -> &'a s
     label.strip_suffix(in_words(settings).as_str()).unwrap_or(label)
 }
 
-/// A name that fits into a file's with what is added to it.
+/// Shortens a name so that it fits in a file name together with its affixes.
 fn short(mut name: String) -> String {
     if name.len() > LONGEST {
         let hash = tributary_secagg::hash("tributary/cell/v1", &[name.as_bytes()]).to_string();
@@ -163,14 +162,14 @@ fn short(mut name: String) -> String {
     name
 }
 
-/// Removes the first so many settings of noise.
+/// Removes the first `count` noise settings.
 fn without_noise(job: &mut Table, count: usize) {
     if let Some(Value::Table(privacy)) = job.get_mut("privacy") {
         privacy.retain(|name, _| !NOISE[..count].contains(&name));
     }
 }
 
-/// The same piece with a single value of each list, in every combination.
+/// Expands a job fragment into every combination of its listed values.
 pub fn combinations(piece: &Table) -> Vec<Table> {
     let mut all = vec![Table::new()];
     for (name, value) in piece {
@@ -192,7 +191,7 @@ pub fn combinations(piece: &Table) -> Vec<Table> {
     all
 }
 
-/// Every single value by its name, which is without the usual sections.
+/// Flattens an entry to its values by dotted name, without the `privacy` and `training` prefixes.
 fn leaves(piece: &Table) -> BTreeMap<String, String> {
     let mut out = BTreeMap::new();
     for (name, value) in piece {
@@ -207,7 +206,7 @@ fn leaves(piece: &Table) -> BTreeMap<String, String> {
     out
 }
 
-/// Puts a piece of a job into it.
+/// Merges `piece` into `job` recursively.
 pub fn merge(job: &mut Table, piece: Table) {
     for (name, value) in piece {
         if let (Some(Value::Table(section)), Value::Table(inner)) = (job.get_mut(&name), &value) {
@@ -220,7 +219,7 @@ pub fn merge(job: &mut Table, piece: Table) {
 
 fn unknown(what: &str, name: &str, known: Vec<&str>) -> String {
     match nearest(name, known.iter().copied()) {
-        Some(meant) => format!("vary: unknown {what} `{name}`, is `{meant}` meant?"),
+        Some(meant) => format!("vary: unknown {what} `{name}`; did you mean `{meant}`?"),
         None => format!("vary: unknown {what} `{name}`, there are {}", known.join(", ")),
     }
 }

@@ -1,8 +1,8 @@
-//! Agencies that spoil a model on purpose, or take it without giving anything for it.
+//! Simulated poisoning and free-rider attacks.
 //!
-//! Some change their records before anything is computed (`tables.rs`), others what their software sends
-//! (`vectors.rs`). What honest software does to records it does here, too: gradients of spoilt records are clipped like
-//! others. Knows no defence.
+//! Data poisoning changes an attacker's records before training (`tables.rs`); model poisoning changes the vectors that
+//! it sends (`vectors.rs`). Poisoned records pass through the honest pipeline, so their gradients are clipped as usual.
+//! This module is independent of the defences.
 
 mod section;
 mod tables;
@@ -14,19 +14,19 @@ use tributary_job::spec::{LabelSpec, LabelValues, PrivacyMode};
 pub use section::AttackSection;
 pub use tables::spoil_tables;
 
-/// So many attackers are listed by name.
+/// Maximum number of attackers listed by name.
 const MOST_NAMES: usize = 10;
 
-/// What some agencies do.
+/// An attack and the agencies that perform it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Attack {
     /// The kind.
     pub kind: AttackKind,
-    /// The places of these agencies in the roster, in order.
+    /// The attackers' roster indices, in ascending order.
     pub agencies: Vec<usize>,
 }
 
-/// What an attack does.
+/// The kind of an attack.
 #[derive(Debug, Clone, PartialEq)]
 pub enum AttackKind {
     /// Records get wrong labels (Tolpegin, Truex, Gursoy and Liu 2020, "Data poisoning attacks against federated
@@ -40,44 +40,44 @@ pub enum AttackKind {
     /// vulnerabilities in the machine learning model supply chain"; in a federation Bagdasaryan et al. 2020, "How to
     /// backdoor federated learning"). Together with [`AttackKind::Scale`] it is their model replacement.
     Backdoor {
-        /// Columns and what stands in them.
+        /// The trigger's columns and values.
         trigger: Vec<(String, String)>,
-        /// The class that the model is to see in records with the trigger.
+        /// The class that the model should predict for records with the trigger.
         target: u32,
         /// Share of an attacker's records that are changed.
         poisoned: f64,
     },
-    /// What an agency sends is multiplied, so that it outweighs the others (Bagdasaryan et al. 2020, section 4.2).
+    /// The attacker's vector is multiplied, so that it outweighs the others (Bagdasaryan et al. 2020, section 4.2).
     Scale {
-        /// By what; without it by the number of agencies over that of the attackers, which puts their model in the
-        /// place of the shared one once the others' hardly move it.
+        /// The multiplier. The default, agencies divided by attackers, replaces the shared model with the attackers'
+        /// once the honest updates are near zero.
         factor: Option<f64>,
     },
-    /// What an agency sends points the other way (Li, Xu, Chen, Giannakis and Ling 2019, "RSA: Byzantine-robust
+    /// The attacker's vector is negated (Li, Xu, Chen, Giannakis and Ling 2019, "RSA: Byzantine-robust
     /// stochastic aggregation methods for distributed learning from heterogeneous datasets").
     FlipSigns {
-        /// How many times as long it is.
+        /// Multiplier of the negated vector.
         factor: f64,
     },
     /// An agency takes the model and sends nothing that was learned from records (Lin, Du and Liu 2019, "Free-riders in
     /// federated learning: attacks and defenses"; Fraboni, Vidal and Lorenzi 2021, "Free-rider attacks on model
     /// aggregation in federated learning").
     FreeRider {
-        /// To hide it, noise as large as an honest vector times this; 0: zeros.
+        /// Size of the disguising noise, relative to an honest vector. With 0, the attacker sends zeros.
         noise: f64,
     },
 }
 
 impl Attack {
-    /// Whether it is measured.
+    /// Returns whether this is a backdoor, whose success rate is measured.
     pub(crate) fn is_backdoor(&self) -> bool {
         matches!(self.kind, AttackKind::Backdoor { .. })
     }
 
-    /// Checks it against a job whose noise is made of the agencies' shares.
+    /// Checks that free riders, who add no noise share, do not break the job's privacy guarantee.
     ///
     /// # Errors
-    /// If more of them would be missing than the job counts on.
+    /// If more noise shares would be missing than the job tolerates.
     pub fn check(&self, job: &JobSpec, tolerated: impl Fn() -> usize) -> Result<(), String> {
         let (mode, there) = (job.privacy.mode, job.agencies.len());
         let missing = self.agencies.iter().filter(|agency| **agency < there).count();
@@ -91,20 +91,20 @@ impl Attack {
             return Ok(());
         }
         Err(format!(
-            "attacks: {missing} free riders add no noise, and mode {:?} allows for {counts_on}: take fewer, or raise \
+            "attacks: {missing} free riders add no noise, and mode {:?} allows for {counts_on}: use fewer, or raise \
              `corrupt_fraction` under [secure_aggregation] of the job",
             mode.name()
         ))
     }
 
-    /// What it is, for whoever checks a scenario.
+    /// Describes the attack for users.
     pub fn in_words(&self, roster: &[String]) -> String {
         let what = match &self.kind {
             AttackKind::FlipLabels { .. } => "wrong labels",
             AttackKind::Backdoor { .. } => "records with a backdoor's trigger",
             AttackKind::Scale { .. } => "scaled vectors",
-            AttackKind::FlipSigns { .. } => "vectors that point the other way",
-            AttackKind::FreeRider { .. } => "vectors without anything learned",
+            AttackKind::FlipSigns { .. } => "sign-flipped vectors",
+            AttackKind::FreeRider { .. } => "free riding",
         };
         let names: Vec<&str> =
             self.agencies.iter().filter_map(|at| Some(roster.get(*at)?.as_str())).collect();
@@ -116,7 +116,7 @@ impl Attack {
     }
 }
 
-/// The values of a label by class, as a table may have them; none without a label.
+/// Returns the table value of each class. The list is empty for labels without classes.
 fn classes(label: &LabelSpec) -> Vec<String> {
     match &label.values {
         LabelValues::Binary { positive, negative } => {

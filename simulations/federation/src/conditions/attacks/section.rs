@@ -1,6 +1,4 @@
-//! One attack of a scenario, from its section to what it does and who does it.
-//!
-//! Checks and chooses; changes nothing.
+//! Validates an `[[attacks]]` entry and selects its attackers. No data is modified here.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +9,10 @@ use tributary_settings::nearest::nearest;
 use super::{Attack, AttackKind, class_of, classes};
 use crate::draws::{shuffle, stream};
 
-/// Share of an attacker's records that get a backdoor's trigger, if the scenario does not say.
+/// Default fraction of an attacker's records that get a backdoor's trigger.
 const POISONED: f64 = 0.5;
 
-/// One of `[[attacks]]`, as it is written.
+/// One `[[attacks]]` entry of a scenario file.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AttackSection {
@@ -60,8 +58,8 @@ impl Value {
 }
 
 impl AttackSection {
-    /// Checks it against the job. The seed says whose a share is: attacks with one share are the same agencies', and
-    /// those with a larger one these and others.
+    /// Validates the entry against the job, and selects the attackers by `seed`. Attacks with equal `share` get the
+    /// same agencies, and a larger share gets a superset.
     ///
     /// # Errors
     /// The field and what it must be.
@@ -72,7 +70,7 @@ impl AttackSection {
             Some(value) => {
                 class_of(label, &value.text()).map_err(|e| format!("attacks.{field}: {e}"))
             }
-            None => Err(format!("attacks.{field}: which label?")),
+            None => Err(format!("attacks.{field}: specify a label")),
         };
         let factor = self.factor.filter(|factor| (1e-6..=1e9).contains(factor));
         if factor != self.factor {
@@ -112,7 +110,7 @@ impl AttackSection {
         Ok(Attack { kind, agencies: self.who(&job.agencies, seed)? })
     }
 
-    /// Refuses what has no meaning for this kind.
+    /// Rejects fields that do not apply to this kind of attack.
     fn check_fields(&self) -> Result<(), String> {
         use KindName::{Backdoor, FlipLabels, FlipSigns, FreeRider, Scale};
         for (field, is_given, kinds) in [
@@ -131,7 +129,7 @@ impl AttackSection {
         Ok(())
     }
 
-    /// The attackers' places in the roster.
+    /// Returns the attackers' roster indices.
     fn who(&self, roster: &[String], seed: u64) -> Result<Vec<usize>, String> {
         let mut who: Vec<usize> = match (&self.agencies, self.share) {
             (Some(names), None) if !names.is_empty() => {
@@ -139,7 +137,7 @@ impl AttackSection {
                     let place = roster.iter().position(|agency| agency == name);
                     let meant = || nearest(name, roster.iter().map(String::as_str));
                     place.ok_or_else(|| match meant() {
-                        Some(meant) => format!("attacks.agencies: {name:?}: is {meant:?} meant?"),
+                        Some(meant) => format!("attacks.agencies: {name:?}: did you mean {meant:?}?"),
                         None => format!("attacks.agencies: {name:?} is not in the job"),
                     })
                 };
@@ -148,19 +146,19 @@ impl AttackSection {
             (None, Some(share)) if (0.0..=1.0).contains(&share) => {
                 let mut order: Vec<usize> = (0..roster.len()).collect();
                 shuffle(&mut order, &mut stream(seed, "attackers", &[]));
-                // A list may begin without attackers; any other share is somebody.
+                // A sweep may start at share 0. Any positive share selects at least one attacker.
                 let least = usize::from(share > 0.0);
                 order.truncate(((share * roster.len() as f64).round() as usize).max(least));
                 order
             }
-            _ => return Err("attacks: say whose: share = 0.2, or agencies = [\"NAME\"]".into()),
+            _ => return Err("attacks: specify the attackers: share = 0.2, or agencies = [\"NAME\"]".into()),
         };
         who.sort_unstable();
         who.dedup();
         Ok(who)
     }
 
-    /// Columns of the trigger, which the model must see.
+    /// Returns the trigger's columns and values. The columns must be features of the job.
     fn trigger(&self, job: &JobSpec) -> Result<Vec<(String, String)>, String> {
         let columns = || job.data.features.iter().flat_map(|feature| feature.columns());
         let label = &job.data.label;
@@ -175,8 +173,8 @@ impl AttackSection {
             }
             let all: Vec<_> = columns().collect();
             let meant = nearest(name, all.iter().map(AsRef::as_ref));
-            let meant = meant.map(|meant| format!(", is {meant:?} meant?")).unwrap_or_default();
-            Err(format!("attacks.trigger: {name:?} is no feature of the job{meant}"))
+            let meant = meant.map(|meant| format!("; did you mean {meant:?}?")).unwrap_or_default();
+            Err(format!("attacks.trigger: {name:?} is not a feature of the job{meant}"))
         });
         let trigger: Vec<_> = trigger.collect::<Result<_, _>>()?;
         match trigger.is_empty() {

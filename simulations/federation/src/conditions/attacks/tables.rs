@@ -1,6 +1,7 @@
-//! Attackers' records, changed before anybody trains on them.
+//! Data poisoning, which modifies the attackers' records before training.
 //!
-//! Writes tables like those that it reads: whoever trains cannot tell. A backdoor also leaves a table that measures it.
+//! Poisoned tables have the format of the originals, so training treats them like any other. A backdoor also writes a
+//! table for measuring its success.
 
 use std::path::Path;
 
@@ -15,8 +16,8 @@ use crate::tables::data::DataDir;
 use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::{TextTable, add_line, cells};
 
-/// Spoils tables that were made for this run. A backdoor adds the test records of other classes, with its trigger and
-/// the label that it is for: the share of them that a model gets "right" is its success.
+/// Poisons this run's generated tables. For a backdoor, also writes the test records of the other classes with the
+/// trigger and the target label. A model's accuracy on them is the attack's success rate.
 ///
 /// # Errors
 /// If a table cannot be read or written.
@@ -28,7 +29,7 @@ pub fn spoil_tables(
 ) -> Result<(), SimulationError> {
     let (label, measures) = (&job.data.label, data.triggered());
     if measures.is_file() {
-        // Of an earlier run.
+        // Remove the table of an earlier run.
         std::fs::remove_file(&measures).map_err(SimulationError::io(&measures))?;
     }
     for (number, attack) in (0..).zip(attacks).filter(|(_, attack)| attack.changes_records()) {
@@ -46,12 +47,12 @@ pub fn spoil_tables(
 }
 
 impl Attack {
-    /// Whether it is about records, and what is sent is honest software's.
+    /// Returns whether the attack poisons records rather than vectors.
     pub fn changes_records(&self) -> bool {
         matches!(self.kind, AttackKind::FlipLabels { .. } | AttackKind::Backdoor { .. })
     }
 
-    /// An attacker's table as CSV.
+    /// Returns an attacker's poisoned table as CSV.
     fn spoilt(
         &self,
         path: &Path,
@@ -76,7 +77,7 @@ impl Attack {
     }
 }
 
-/// The records of other classes, with the trigger and the label that it is for.
+/// Returns the records of the other classes as CSV, with the trigger and the target label.
 fn triggered(
     path: &Path,
     label: &LabelSpec,
@@ -89,20 +90,20 @@ fn triggered(
     })
 }
 
-/// What becomes of a record.
+/// The change to one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Change {
-    /// It stays as it is.
+    /// Keep the record unchanged.
     None,
-    /// It is left out.
+    /// Omit the record.
     Leave,
-    /// It gets another label.
+    /// Replace the label.
     Label(u32),
-    /// It gets the trigger and a label.
+    /// Insert the trigger and replace the label.
     Trigger(u32),
 }
 
-/// A table as CSV, with what `change` says to the class of each record. Rows without one stay as they are.
+/// Returns a table as CSV, with `change` applied according to each record's class. Rows without a class are unchanged.
 fn rewritten(
     path: &Path,
     label: &LabelSpec,

@@ -69,11 +69,11 @@ fn a_backdoor_goes_into_records_and_leaves_a_table_that_measures_it() {
     let (tables, _) = tables_after(dir.path(), &[&half]);
     let changed = tables.iter().flat_map(|table| table.lines()).filter(|l| l.starts_with("4,"));
     assert!((4..=16).contains(&changed.count()));
-    // The next run has none.
+    // A later run without attacks leaves no backdoor table.
     assert_eq!(tables_after(dir.path(), &[]).1, None);
 }
 
-/// Of five agencies the others have converged: their changes are zero. The mean is then the attacker's own model.
+/// The other four agencies have converged, so their updates are zero and the mean becomes the attacker's model.
 #[test]
 fn a_scaled_vector_replaces_the_model() {
     let own = [12, -7, 0];
@@ -150,20 +150,20 @@ fn mistakes_name_the_field_and_what_it_must_be() {
     let backdoor = "kind = \"backdoor\"\nshare = 0.2\ntarget = \"1\"\ntrigger = ";
     for (text, expected) in [
         ("kind = \"flip-label\"\nshare = 0.2", "unknown variant `flip-label`"),
-        ("kind = \"scale\"", "say whose: share = 0.2"),
-        ("kind = \"scale\"\nshare = 0.2\nagencies = [\"isle\"]", "say whose"),
-        ("kind = \"scale\"\nshare = 1.5", "say whose"),
+        ("kind = \"scale\"", "specify the attackers: share = 0.2"),
+        ("kind = \"scale\"\nshare = 0.2\nagencies = [\"isle\"]", "specify the attackers"),
+        ("kind = \"scale\"\nshare = 1.5", "specify the attackers"),
         (
             "kind = \"scale\"\nagencies = [\"nort\"]",
-            "attacks.agencies: \"nort\": is \"north\" meant?",
+            "attacks.agencies: \"nort\": did you mean \"north\"?",
         ),
         ("kind = \"scale\"\nagencies = [\"moon-base\"]", "is not in the job"),
         ("kind = \"scale\"\nshare = 0.2\nfactor = -1.0", "attacks.factor: between"),
         ("kind = \"scale\"\nshare = 0.2\nnoise = 1.0", "attacks.noise: has no meaning"),
         ("kind = \"free-rider\"\nshare = 0.2\nnoise = -1.0", "attacks.noise: between"),
-        ("kind = \"flip-labels\"\nshare = 0.2\nfrom = 1", "attacks.to: which label?"),
+        ("kind = \"flip-labels\"\nshare = 0.2\nfrom = 1", "attacks.to: specify a label"),
         ("kind = \"flip-labels\"\nshare = 0.2\nfrom = 1\nto = 2", "attacks.to: \"2\" is none of"),
-        (&format!("{backdoor}{{ x9 = 1 }}"), "attacks.trigger: \"x9\" is no feature"),
+        (&format!("{backdoor}{{ x9 = 1 }}"), "attacks.trigger: \"x9\" is not a feature"),
         (&format!("{backdoor}{{}}"), "attacks.trigger: columns and their values"),
         (&format!("{backdoor}{{ x1 = 1 }}\npoisoned = 0.0"), "attacks.poisoned"),
         (&format!("{backdoor}{{ x1 = [1] }}"), "a text or a number"),

@@ -1,13 +1,13 @@
-//! What attackers' software sends in the place of an honest vector.
+//! Model poisoning: the vectors that attackers send instead of honest ones.
 //!
-//! Integers of the plan's scale, as they would be masked. Nobody can see one of them, so only what lanes hold bounds
-//! them.
+//! The values are integers at the plan's scale, before masking. No party can inspect a single vector, so only the lane
+//! range bounds them.
 
 use super::{Attack, AttackKind};
 use crate::draws::{gaussian, stream};
 
 impl Attack {
-    /// Changes what an agency sends in a round; true if it changed anything.
+    /// Applies the attack to an agency's vector, and returns whether it applied.
     pub(crate) fn spoil(
         &self,
         (agencies, agency): (usize, usize),
@@ -19,7 +19,7 @@ impl Attack {
             return false;
         }
         let mut multiply = |factor: f64| {
-            // What is too large for an integer becomes the largest one.
+            // The conversion saturates on overflow.
             vector.iter_mut().for_each(|value| *value = (*value as f64 * factor).round() as i64);
         };
         match &self.kind {

@@ -1,5 +1,5 @@
-//! The files of [`super::KeptRounds`]. Each is only added to, and counts up to the last round that all of them have: what a
-//! killed process or a power failure has left behind that is cut off.
+//! The append-only files of [`super::KeptRounds`]. They are valid up to the last round that all of them contain.
+//! Partial data from a crash or power failure is truncated.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{Seek as _, SeekFrom, Write as _};
@@ -12,26 +12,26 @@ use super::SoFar;
 use super::own::{self, OwnStates};
 use crate::error::SimulationError;
 
-/// Has the hash of all that the rounds depend on. Whoever writes the others has it locked.
+/// File with the hash of the run's inputs. The writer of the other files holds a lock on it.
 pub const KEY: &str = "key";
-/// As in the evidence.
+/// The job log, in the format of the evidence.
 const RECORD: &str = "rounds.jsonl";
-/// Of each round a header and its sum as in the evidence.
+/// For each round, a header and the sum in the format of the evidence.
 const SUMS: &str = "sums.bin";
 /// The milliseconds of a round (f64) and the length of its sum (u64), in little-endian.
 const HEADER: usize = 16;
-/// What an interrupted run has left.
+/// The data restored from an interrupted run.
 #[derive(Debug, Default)]
 pub struct Found {
     pub lines: Vec<String>,
     /// Milliseconds and sum of each round.
     pub rounds: Vec<(f64, Vec<u8>)>,
-    /// After the last of them; empty where agencies keep nothing.
+    /// Client state after the last restored round; empty if the job has none.
     pub own: OwnStates,
     pub lengths: Lengths,
 }
 
-/// How far the files count.
+/// The valid lengths of the files.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Lengths {
     pub lines: usize,
@@ -42,15 +42,15 @@ pub struct Lengths {
 }
 
 impl Found {
-    /// The rounds that a folder has whole.
+    /// Reads the complete rounds in a folder.
     pub fn read(folder: &Path) -> Result<Self, SimulationError> {
         let read = |name: &str| fs::read(folder.join(name)).unwrap_or_default();
         let (record, sums) = (read(RECORD), read(SUMS));
         let sums = frames(&sums);
-        // How far the files count after each round, from none on.
+        // The valid lengths after each number of rounds, starting at 0.
         let (mut after, mut lines) = (vec![Lengths::default()], Vec::new());
         let mut so_far = Lengths::default();
-        // What follows the last line feed is no line.
+        // Ignore an incomplete last line.
         for line in record.split_inclusive(|byte| *byte == b'\n').filter(|l| l.ends_with(b"\n")) {
             let Ok(entry) = serde_json::from_slice::<Entry>(line) else { break };
             lines.push(String::from_utf8_lossy(line).trim_end().to_owned());
@@ -72,7 +72,7 @@ impl Found {
 }
 
 impl Lengths {
-    /// Adds what a run has computed since, and makes it durable. Returns how far the files count then.
+    /// Appends the new rounds durably, and returns the new valid lengths.
     pub fn extend(self, folder: &Path, run: &SoFar<'_>) -> Result<Self, SimulationError> {
         let mut sums = Vec::new();
         for ((_, sum), millis) in run.sums.iter().zip(run.millis).skip(self.rounds) {
@@ -85,7 +85,7 @@ impl Lengths {
         let (rounds, path) = (run.sums.len(), folder.join(SUMS));
         let sums = append(&path, self.sums, &sums).map_err(SimulationError::io(&path))?;
         own::write(folder, rounds, &run.own)?;
-        // The record says how far the others count, so it comes last.
+        // The job log determines the valid length of the other files, so write it last.
         let path = folder.join(RECORD);
         let record = append(&path, self.record, text.as_bytes());
         let record = record.map_err(SimulationError::io(&path))?;
@@ -94,7 +94,7 @@ impl Lengths {
     }
 }
 
-/// Locks the files of a folder; `None` if somebody else writes them.
+/// Locks a folder's files. Returns `None` if another process holds the lock.
 pub fn claim(folder: &Path) -> Result<Option<File>, SimulationError> {
     let path = folder.join(KEY);
     let file = File::options().create(true).append(true).open(&path);
@@ -103,9 +103,9 @@ pub fn claim(folder: &Path) -> Result<Option<File>, SimulationError> {
     Ok(if let Err(TryLockError::WouldBlock) = file.try_lock() { None } else { Some(file) })
 }
 
-/// Removes what another run has left, and says in the locked file what comes now.
+/// Removes an earlier run's data, and writes this run's key to the locked file.
 pub fn begin(folder: &Path, lock: &mut File, key: &str) -> std::io::Result<()> {
-    // There may be none.
+    // The file may not exist.
     drop(fs::remove_file(folder.join(RECORD)));
     own::tidy(folder, usize::MAX);
     lock.set_len(0)?;
@@ -113,7 +113,7 @@ pub fn begin(folder: &Path, lock: &mut File, key: &str) -> std::io::Result<()> {
     lock.sync_all()
 }
 
-/// Writes behind the first `length` bytes of a file. Returns its new length.
+/// Truncates a file to `length` bytes, appends `bytes`, and returns the new length.
 fn append(path: &Path, length: u64, bytes: &[u8]) -> std::io::Result<u64> {
     let mut file = File::options().create(true).truncate(false).write(true).open(path)?;
     file.set_len(length)?;
@@ -123,7 +123,7 @@ fn append(path: &Path, length: u64, bytes: &[u8]) -> std::io::Result<u64> {
     Ok(length + bytes.len() as u64)
 }
 
-/// The whole ones, each with its milliseconds.
+/// Parses the complete sums, each with its round's duration in milliseconds.
 fn frames(mut bytes: &[u8]) -> Vec<(f64, &[u8])> {
     let mut found = Vec::new();
     while let Some((header, rest)) = bytes.split_at_checked(HEADER) {

@@ -1,7 +1,7 @@
-//! The rounds of a run that is going on, on disk: started again after an interruption, it goes on from there.
+//! Saves a run's rounds to disk, so that an interrupted run can resume.
 //!
-//! What is kept is what evidence has, the signed record and the sums, and what agencies keep for themselves. Everything else
-//! follows from these and the seed, so that a run that went on has the bits of one that never stopped.
+//! The signed job log, the sums and the agencies' client state are saved. Everything else is derived from these and the
+//! seed, so a resumed run is bit-identical to an uninterrupted one.
 
 mod files;
 mod own;
@@ -19,25 +19,25 @@ use crate::trainers;
 use files::{Found, KEY, Lengths};
 use own::OwnStates;
 
-/// What is computed within this time is not worth keeping.
+/// Minimum time between saves. Less work is not worth saving.
 const LEAST: Duration = Duration::from_millis(250);
 
-/// Keeping takes one part of so many of a run's time, at most.
+/// Minimum ratio of the time spent computing to the time spent saving.
 const SHARE: u32 = 20;
 
-/// The rounds that an interrupted run has left, and those that this one adds.
+/// The saved rounds of an interrupted run, and those that this run adds.
 #[derive(Debug, Default)]
 pub struct KeptRounds {
-    /// None where nothing is kept.
+    /// `None` if saving is disabled.
     folder: Option<PathBuf>,
-    /// Hash of all that the rounds depend on.
+    /// Hash of all inputs of the rounds.
     key: String,
-    /// An interrupted run was another one.
+    /// Whether the interrupted run had different inputs.
     changed: bool,
     found: Found,
-    /// What is on disk and belongs to this run.
+    /// The valid lengths of this run's files.
     written: Lengths,
-    /// Whoever writes here holds it. The system lets go of it when the process ends, however that ends.
+    /// The writer's lock. The operating system releases it however the process ends.
     lock: Option<File>,
     last: Option<Instant>,
     cost: Duration,
@@ -45,21 +45,21 @@ pub struct KeptRounds {
     pace: (Duration, u32),
 }
 
-/// A run as far as it is.
+/// The progress of a run so far.
 #[derive(Debug)]
 pub(super) struct SoFar<'a> {
-    /// Lines of the record.
+    /// Lines of the job log.
     pub record: &'a [String],
     /// Sums by round.
     pub sums: &'a BTreeMap<u32, Vec<u8>>,
-    /// What each round took.
+    /// Duration of each round, in milliseconds.
     pub millis: &'a [f64],
-    /// What each agency keeps for itself.
+    /// Each agency's client state.
     pub own: Vec<Option<&'a [f32]>>,
 }
 
 impl KeptRounds {
-    /// Those of a run in a folder of their own, which is made once there is something to keep.
+    /// Opens a run's saved rounds. The folder is created at the first save.
     ///
     /// # Errors
     /// If the tables or the folder cannot be read.
@@ -71,7 +71,7 @@ impl KeptRounds {
         let Ok(found) = fs::read_to_string(folder.join(KEY)) else { return Ok(kept) };
         kept.lock = files::claim(folder)?;
         if kept.lock.is_none() {
-            // Somebody else is at the same, and keeps it.
+            // Another process is already saving to this folder.
             return Ok(Self::default());
         }
         match found == kept.key {
@@ -81,67 +81,68 @@ impl KeptRounds {
         Ok(kept)
     }
 
-    /// What whoever started the run should know: from where it goes on, or why it does not.
+    /// Returns a message that states where the run resumes, or why it restarts.
     #[must_use]
     pub fn in_words(&self, of: u32) -> Option<String> {
         match self.rounds() {
             _ if self.changed => Some(
-                "job, scenario or tables are others than those of the run that was interrupted here: this one begins anew"
+                "the job, scenario or tables differ from those of the interrupted run: this one starts from the beginning"
                     .to_owned(),
             ),
             0 => None,
             done if done < of => Some(format!(
-                "going on from round {} of {of}, where a run was interrupted",
+                "resuming from round {} of {of}, where a run was interrupted",
                 done + 1
             )),
-            _ => Some(format!("all {of} rounds are there from a run that was interrupted")),
+            _ => Some(format!("all {of} rounds were restored from an interrupted run")),
         }
     }
 
-    /// Rounds that an interrupted run has left.
+    /// Returns the number of restored rounds.
     #[must_use]
     pub fn rounds(&self) -> u32 {
         self.found.rounds.len() as u32
     }
 
-    /// Seconds that these have taken.
+    /// Returns the total duration of the restored rounds, in seconds.
     #[must_use]
     pub fn seconds(&self) -> f64 {
         self.found.rounds.iter().map(|(millis, _)| millis / 1000.0).sum()
     }
 
-    /// The run has come to its end, and its results are written.
+    /// Removes the saved rounds after the run's results have been written.
     pub fn end(self) {
         if let (Some(folder), Some(_)) = (&self.folder, &self.lock) {
-            // What stays takes room, and nothing else.
+            // Ignore failures: leftover files only waste space.
             drop(fs::remove_dir_all(folder));
         }
     }
 
-    /// What one of the rounds that were found took, and its sum.
+    /// Returns the duration and sum of a restored round.
     pub(super) fn round(&self, round: u32) -> Option<&(f64, Vec<u8>)> {
         self.found.rounds.get(round as usize)
     }
 
-    /// Whether a record that has come so far is that of the interrupted run: its last line has the hash of all before.
+    /// Returns whether `record` is a prefix of the interrupted run's job log. The hash chain makes comparing the last
+    /// line sufficient.
     pub(super) fn agrees(&self, record: &[String]) -> bool {
         let at = record.len().checked_sub(1);
         at.is_some_and(|at| self.found.lines.get(at) == record.last())
     }
 
-    /// This run goes on after the rounds that were found. Returns what agencies had kept for themselves then.
+    /// Resumes after the restored rounds, and returns the agencies' client state at that point.
     pub(super) fn take_up(&mut self) -> OwnStates {
         self.written = self.found.lengths;
         std::mem::take(&mut self.found.own)
     }
 
-    /// What was found is damaged.
+    /// Discards the restored rounds because they are damaged.
     pub(super) fn forget(&mut self) {
         self.found = Found::default();
     }
 
-    /// Whether it is time to keep what was computed. After the last round it is, whatever it costs: measuring may take longer
-    /// than training.
+    /// Returns whether to save now. After the last round the cost of saving is ignored, because evaluation may take
+    /// longer than training.
     pub(super) fn is_due(&self, ends: bool) -> bool {
         let since = self.last.map(|last| last.elapsed()).unwrap_or_default();
         let (least, share) = self.pace;
@@ -153,7 +154,7 @@ impl KeptRounds {
         self.folder.is_some() && is_due
     }
 
-    /// Makes durable what is not yet. The last line of the record is that of a round.
+    /// Saves the new rounds durably. The job log must end with a round entry.
     pub(super) fn keep(&mut self, run: &SoFar<'_>) -> Result<(), SimulationError> {
         let Some(folder) = self.folder.clone() else { return Ok(()) };
         let started = Instant::now();
@@ -174,7 +175,7 @@ impl KeptRounds {
     }
 }
 
-/// Hash of all that the bits of a run depend on.
+/// Hashes all inputs that affect the bits of a run.
 fn key(setup: &Setup<'_>) -> Result<String, SimulationError> {
     let Setup { job, data, declared, trainer, seed, conditions } = setup;
     let others = format!("{declared:?} {seed} {conditions:?} {}", trainers::computed_with());

@@ -1,21 +1,21 @@
-//! What agencies keep for themselves, on disk: a file after each round from which a run can go on.
+//! Saves the agencies' client state, in one file per round from which a run can resume.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::error::{SimulationError, replace_file};
 
-/// In the order of the roster.
+/// Each agency's client state, in roster order.
 pub type OwnStates = Vec<Option<Vec<f32>>>;
 
-/// Name of the files, with the number of rounds behind it.
+/// Prefix of the file names, followed by the number of rounds.
 const NAME: &str = "own-";
 /// Bytes of the hash in front of the numbers.
 const HASH: usize = 32;
-/// In the place of a length: this agency keeps nothing.
+/// Length marker of an agency without client state.
 const NONE: u64 = u64::MAX;
 
-/// Writes them, if any agency keeps something.
+/// Writes the client states, if any agency has one.
 pub fn write(folder: &Path, rounds: usize, own: &[Option<&[f32]>]) -> Result<(), SimulationError> {
     if own.iter().all(Option::is_none) {
         return Ok(());
@@ -31,7 +31,7 @@ pub fn write(folder: &Path, rounds: usize, own: &[Option<&[f32]>]) -> Result<(),
     replace_file(&folder.join(format!("{NAME}{rounds}")), &bytes)
 }
 
-/// After how many rounds a run can go on, of at most so many, and with what.
+/// Returns the latest resumable round count up to `max_rounds`, with the client states at that point.
 pub fn read(folder: &Path, most: usize) -> Result<(usize, OwnStates), SimulationError> {
     let mut files = files(folder);
     if files.is_empty() {
@@ -49,10 +49,10 @@ pub fn read(folder: &Path, most: usize) -> Result<(usize, OwnStates), Simulation
     Ok((0, OwnStates::new()))
 }
 
-/// Removes all but those after so many rounds.
+/// Removes all files except the one for `rounds`.
 pub fn tidy(folder: &Path, rounds: usize) {
     for (_, path) in files(folder).into_iter().filter(|(of, _)| *of != rounds) {
-        // What stays takes room, and nothing else.
+        // Ignore failures: leftover files only waste space.
         drop(fs::remove_file(path));
     }
 }

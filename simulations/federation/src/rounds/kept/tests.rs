@@ -1,4 +1,4 @@
-//! Runs that stop after any round, or whose files are cut off in any place, come to the same evidence.
+//! Tests that a run produces the same evidence if it stops after any round or its files are truncated at any point.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -11,7 +11,8 @@ use crate::rounds::fixtures::Toy;
 use crate::rounds::run_watched;
 use crate::trainers::TrainerKind;
 
-/// Seven rounds of the toy scenario. Somebody dies in the third and comes back for the fifth; in the second too few are left.
+/// Returns seven rounds of the toy scenario. One agency crashes in the third and returns for the fifth; the second has
+/// too few survivors.
 fn toy() -> (Toy, tempfile::TempDir) {
     let (mut scenario, folder) = (Toy::load(), tempfile::tempdir().unwrap());
     scenario.job.training.rounds = 6;
@@ -26,7 +27,7 @@ fn toy() -> (Toy, tempfile::TempDir) {
     (scenario, folder)
 }
 
-/// Runs it with rounds kept in `to`. `stop` may look at these, or take a copy, after each round.
+/// Runs the scenario and saves its rounds in `to`. `stop` may inspect or copy them after each round.
 fn run(
     scenario: &Toy,
     data: &Path,
@@ -60,7 +61,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Stops a run after each round, and goes on.
+/// Interrupts a run after each round and resumes it.
 fn stops_anywhere(scenario: &Toy, folder: &tempfile::TempDir) -> (Evidence, Vec<String>) {
     let at = |name: &str| folder.path().join(name);
     let mut stop = |round| copy(&at("rounds"), &at(&format!("after-{round}")));
@@ -70,7 +71,7 @@ fn stops_anywhere(scenario: &Toy, folder: &tempfile::TempDir) -> (Evidence, Vec<
         let mut trained = 0;
         let to = at(&format!("after-{round}"));
         let (evidence, said) = run(scenario, folder.path(), &to, &mut |_| trained += 1);
-        // What a round is told of is not kept yet.
+        // A round is not yet saved when its progress is reported.
         assert_eq!(trained, whole.sums.len() as u32 - round, "after {round}");
         assert!(evidence == whole, "other evidence after round {round}");
         said.unwrap_or_default()
@@ -84,9 +85,9 @@ fn a_run_that_stopped_after_any_round_has_the_bits_of_one_that_did_not() {
     let (scenario, folder) = toy();
     let (whole, said) = stops_anywhere(&scenario, &folder);
     assert!(whole.record.iter().any(|line| line.contains("too few agencies were left")));
-    assert_eq!(said[3], "going on from round 4 of 7, where a run was interrupted");
+    assert_eq!(said[3], "resuming from round 4 of 7, where a run was interrupted");
     let (_, said) = run(&scenario, folder.path(), &folder.path().join("rounds"), &mut |_| {});
-    assert!(said.unwrap().starts_with("all 7 rounds are there"));
+    assert!(said.unwrap().starts_with("all 7 rounds were restored"));
 }
 
 #[test]
@@ -138,12 +139,12 @@ fn a_changed_scenario_begins_anew_and_says_so() {
     scenario.seed += 1;
     let mut trained = 0;
     let (_, said) = run(&scenario, folder.path(), &kept, &mut |_| trained += 1);
-    assert!(said.unwrap().ends_with("this one begins anew"));
+    assert!(said.unwrap().ends_with("this one starts from the beginning"));
     assert_eq!(trained, 7);
     // One cell of a table.
     let table = folder.path().join("data/isle/train.csv");
     let text = fs::read_to_string(&table).unwrap();
     fs::write(table, text.replacen("red", "blue", 1)).unwrap();
     let (_, said) = run(&scenario, folder.path(), &kept, &mut |_| {});
-    assert!(said.unwrap().ends_with("this one begins anew"));
+    assert!(said.unwrap().ends_with("this one starts from the beginning"));
 }

@@ -1,7 +1,7 @@
-//! One agency: its records, its key, and which randomness its engine would draw when.
+//! A simulated agency: its records, its key, and the sequence of its engine's random draws.
 //!
-//! An engine asks for randomness in a fixed order: for noise between two rounds, for its keys, and then for each attempt's
-//! secrets and its sample. Counting along gives each purpose the same bits as in the whole protocol.
+//! An engine requests randomness in a fixed order: for noise between rounds, for its keys, and then for each attempt's
+//! secrets and sample. Mirroring that count gives each purpose the same bits as in the full protocol.
 
 use tributary_data::Dataset;
 use tributary_job::{AttemptKind, AttemptPlan, Operation, OperationPlan};
@@ -12,11 +12,11 @@ pub struct Agency {
     pub name: String,
     pub identity: Identity,
     pub data: Dataset,
-    /// What it keeps for itself from round to round.
+    /// The private state that the agency keeps between rounds.
     pub client_state: Option<Vec<f32>>,
     /// Number of the next draw.
     next: u64,
-    /// The draw of the noise in reserve, with the kind of release and the survivors that it is for.
+    /// The draw of the noise pool, with the operation and survivor count that it is calibrated for.
     reserve: Option<((Operation, u16), u64)>,
     /// The survivors that the last attempt with a choice was calibrated for.
     last_survivors: u16,
@@ -50,20 +50,20 @@ impl Agency {
         }
     }
 
-    /// It accepts the job, whose first round this is, and agrees on keys.
+    /// Mirrors accepting the job and agreeing on keys. `first` is the job's first round.
     pub fn accept(&mut self, first: Option<&OperationPlan>) {
         self.prepare(first);
         self.draw();
     }
 
-    /// Between two attempts: noise for the next round, if that has some.
+    /// Mirrors filling the noise pool between attempts, if the next round has noise.
     pub fn prepare(&mut self, next: Option<&OperationPlan>) {
         if let Some(next) = next {
             self.fill(&next.for_attempt(AttemptKind::WholeCohort, self.last_survivors.into()));
         }
     }
 
-    /// It commits to an attempt, and makes sure of its noise.
+    /// Mirrors committing to an attempt and ensuring that its noise is ready.
     pub fn commit(&mut self, attempt: &AttemptPlan) {
         self.draw();
         if attempt.kind != AttemptKind::Empty {
@@ -71,19 +71,19 @@ impl Agency {
         }
     }
 
-    /// What it draws for its vector in an attempt that it has committed to.
+    /// Returns the draws for the agency's vector in a committed attempt.
     pub fn draws(&mut self, operation: &OperationPlan) -> Draws {
         let is_exact = operation.release().is_none() && operation.version.repeats_exact_rounds();
         let round = if is_exact { self.next } else { self.draw() };
         Draws { round, noise: self.reserve.take().map(|(_, draw)| draw) }
     }
 
-    /// Its process dies in an attempt, after its commitment.
+    /// Mirrors a crash after the commitment.
     pub fn die(&mut self) {
         (self.up, self.reserve, self.last_survivors) = (false, None, u16::MAX);
     }
 
-    /// Its process starts again before this round.
+    /// Mirrors a restart before the round `next`.
     pub fn restart(&mut self, next: &OperationPlan) {
         self.up = true;
         self.prepare(Some(next));

@@ -1,4 +1,4 @@
-//! A scenario's faults by rounds: who is away, dies or comes back, as [`super::super::lifecycle`] has it by frames.
+//! Schedules a scenario's faults by round, as [`super::super::lifecycle`] does by frame.
 
 use crate::conditions::Fault;
 
@@ -24,7 +24,7 @@ enum Stage {
 }
 
 impl Faults {
-    /// For checked faults; those of unknown agencies never happen.
+    /// Schedules validated faults. Faults of unknown agencies are ignored.
     pub fn new(faults: &[Fault], agencies: &[String]) -> Self {
         let scheduled = |fault: &Fault| {
             let agency = agencies.iter().position(|name| *name == fault.agency)?;
@@ -34,18 +34,18 @@ impl Faults {
         Self { all: faults.iter().filter_map(scheduled).collect(), waited: 0 }
     }
 
-    /// Who is back in time for this round.
+    /// Returns the agencies that restart in time for this round.
     pub fn returning(&mut self, round: u32) -> Vec<usize> {
         self.back(round + self.waited)
     }
 
-    /// Who is away.
+    /// Returns the agencies that are down.
     pub fn away(&self) -> Vec<usize> {
         let down = self.all.iter().filter(|fault| fault.stage == Stage::Down);
         down.map(|fault| fault.agency).collect()
     }
 
-    /// Who of a cohort dies in the middle of this round.
+    /// Returns the cohort members that crash during this round.
     pub fn dying(&mut self, round: u32, cohort: &[usize]) -> Vec<usize> {
         let due = |fault: &&mut Scheduled| {
             fault.stage == Stage::Ahead && round >= fault.from && cohort.contains(&fault.agency)
@@ -57,17 +57,17 @@ impl Faults {
         dying.collect()
     }
 
-    /// The job waits for agencies that are away: as much time passes as a round takes.
+    /// Counts one round's time spent waiting for crashed agencies.
     ///
     /// # Errors
-    /// If nobody who is away ever comes back.
+    /// If no crashed agency will restart.
     pub fn wait(&mut self, round: u32) -> Result<(), String> {
         self.waited += 1;
         let returns = |fault: &Scheduled| fault.stage == Stage::Down && fault.to.is_some();
         match self.all.iter().any(returns) {
             true => Ok(()),
             false => Err(format!(
-                "round {round}: too few agencies take part, and nobody who is away comes back"
+                "round {round}: too few agencies take part, and no crashed agency comes back"
             )),
         }
     }
@@ -109,6 +109,6 @@ mod tests {
         assert_eq!(faults.returning(0), [0]);
         let mut lost = Faults::new(&[fault(None)], &["a".to_owned()]);
         lost.dying(0, &[0]);
-        assert!(lost.wait(0).unwrap_err().contains("nobody who is away comes back"));
+        assert!(lost.wait(0).unwrap_err().contains("no crashed agency comes back"));
     }
 }

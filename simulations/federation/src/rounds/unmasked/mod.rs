@@ -1,7 +1,8 @@
-//! The federation without secure aggregation: the agencies' vectors are added as they are.
+//! The federation without secure aggregation, which adds the agencies' vectors directly.
 //!
-//! Masks cancel in a sum, so the sums, and with them the model, have the bits of the whole protocol. What it costs is what
-//! the agencies compute. Threads take one agency after the other: memory for vectors grows with the threads alone.
+//! Masks cancel in a sum, so the sums and the model are bit-identical to those of the full protocol. The only cost is
+//! the agencies' computation. Each thread handles one agency at a time, so memory for vectors grows only with the
+//! thread count.
 
 mod agency;
 mod faults;
@@ -29,7 +30,7 @@ use workers::{Task, Workers};
 /// The name by which filters in `SIMULATE_LOG` select this module. It does not follow the module path.
 const LOG_TARGET: &str = "tributary_simulations::federation::unmasked";
 
-/// Runs the whole job; `doing` hears what goes on before the first round.
+/// Runs the whole job. `on_status` receives progress messages until the first round ends.
 ///
 /// # Errors
 /// If the job stops before its last round, or an agency cannot read its table or compute.
@@ -109,13 +110,13 @@ impl<'a> Federation<'a> {
         })
     }
 
-    /// What the next round computes; `None` once the job is over.
+    /// Returns the plan of the next round, or `None` once the job is over.
     fn next(&self) -> Option<OperationPlan> {
         self.job.job().plan().next(&self.state).cloned()
     }
 
-    /// Goes through the rounds that an interrupted run has kept, without computing their sums again. False if they are not
-    /// of this run, which is of no use then.
+    /// Replays the saved rounds without recomputing their sums. Returns false if they belong to another run, in which
+    /// case this federation must be discarded.
     fn go_on(&mut self, kept: &mut KeptRounds) -> bool {
         while let Some((millis, sum)) = kept.round(self.state.completed) {
             let Some(operation) = self.next() else { return false };
@@ -125,7 +126,7 @@ impl<'a> Federation<'a> {
             if done.is_err() || !kept.agrees(&self.record.lines) {
                 return false;
             }
-            // An attempt that was given up takes no time.
+            // An aborted attempt records no duration.
             self.round_millis.truncate(self.state.completed as usize);
             if let Some(last) = self.round_millis.last_mut() {
                 *last = *millis;
@@ -137,9 +138,9 @@ impl<'a> Federation<'a> {
         true
     }
 
-    /// Keeps what was computed, if it is time to.
+    /// Saves the completed rounds if a save is due.
     fn keep(&self, kept: &mut KeptRounds, ends: bool) -> Result<(), SimulationError> {
-        // Attempts that were given up are computed again at no cost.
+        // Aborted attempts cost nothing to replay.
         if self.tried > 0 || !kept.is_due(ends) {
             return Ok(());
         }
@@ -151,7 +152,7 @@ impl<'a> Federation<'a> {
         })
     }
 
-    /// One attempt of the next round, or a wait for agencies that are away. A sum that is `known` is not computed again.
+    /// Runs one attempt of the next round, or waits for crashed agencies. A `known` sum is not recomputed.
     fn attempt(
         &mut self,
         planned: &OperationPlan,
@@ -172,8 +173,8 @@ impl<'a> Federation<'a> {
         let attempt = self.choose_attempt(planned, cohort.len())?;
         let (kind, operation) = (attempt.kind, &attempt.operation);
         cohort.iter().for_each(|i| self.agencies[*i].commit(&attempt));
-        // An agency with a fault dies before the upload grant. One that is lost by chance is lost after it, which is the
-        // dearer case: the others have paid.
+        // A scheduled crash happens before the upload grant. A random dropout happens after it, which costs more
+        // because the other agencies have been charged.
         let dying = self.faults.dying(round, &cohort);
         for i in &dying {
             tracing::info!(target: LOG_TARGET, agency = %self.agencies[*i].name, round, "dies");
@@ -203,7 +204,7 @@ impl<'a> Federation<'a> {
             let group = if trains { conditions.group(&cohort, *i, round, seed) } else { 0 };
             Task { agency: *i, group, draws }
         };
-        // In the order of the roster: what follows is the same on any number of threads.
+        // Roster order makes the result independent of the thread count.
         let tasks: Vec<Task> = survivors.iter().map(task).collect();
         if let Some(sum) = known {
             return self.certify(&attempt, (&cohort, &survivors), sum, observe);
@@ -244,7 +245,7 @@ impl<'a> Federation<'a> {
         self.attempt_policy.begin(job, next).map_err(|e| stopped(&e))
     }
 
-    /// The round is over: the next state, and what the evidence says of this one.
+    /// Completes a round: computes the next state and records the evidence.
     fn certify(
         &mut self,
         AttemptPlan { kind, operation, .. }: &AttemptPlan,
@@ -296,7 +297,7 @@ impl<'a> Federation<'a> {
         Ok(())
     }
 
-    /// Too few are left for a sum that agencies would open.
+    /// Aborts an attempt with too few survivors.
     fn give_up(
         &mut self,
         (kind, granted): (AttemptKind, bool),
@@ -321,8 +322,8 @@ impl<'a> Federation<'a> {
         Err(SimulationError::Federation(format!("round {round} failed {} times", self.tried)))
     }
 
-    /// Fewest agencies in a sum. Without noise real agencies wait for everybody; a simulation that asks a part of them
-    /// each time adds what it gets.
+    /// Returns the minimum number of agencies in a sum. Without noise, a real federation waits for all agencies, but a
+    /// simulation with partial participation accepts any number.
     fn least(&self) -> usize {
         let plan = self.job.job().plan();
         let is_free = plan.privacy.is_none() && !self.setup.conditions.participation.is_full();
@@ -355,7 +356,7 @@ impl<'a> Federation<'a> {
     }
 }
 
-/// Those of a list who are not in a sorted one: there may be many thousands of both.
+/// Returns the members of `all` that are not in `sorted`. Both lists may have many thousands of entries.
 fn without(all: &[usize], sorted: &[usize]) -> Vec<usize> {
     all.iter().copied().filter(|i| sorted.binary_search(i).is_err()).collect()
 }

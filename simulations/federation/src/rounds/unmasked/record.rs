@@ -1,4 +1,4 @@
-//! The record of a simulation without secure aggregation: the entries of a real one, but nobody has certified a round.
+//! The job log of a simulation without secure aggregation. It has the entries of a real log, but no round certificates.
 
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use tributary_secagg::Identity;
 use super::super::clock::VirtualClock;
 use crate::error::SimulationError;
 
-/// The record as it grows.
+/// A job log under construction.
 pub struct Record {
     chain: Chain,
     aggregator: Identity,
@@ -41,12 +41,12 @@ impl Record {
         self.append(KIND_ABORT, entry)
     }
 
-    /// Attempts so far that may have been paid for.
+    /// Returns the number of attempts that may have been charged.
     pub fn attempts(&self) -> u32 {
         self.attempts
     }
 
-    /// The last entry; attempts of all rounds.
+    /// Appends the final entry, and returns the total number of attempts.
     pub fn end(&mut self, rounds: u32, reason: &str) -> Result<u32, SimulationError> {
         let attempts = self.attempts;
         let body =

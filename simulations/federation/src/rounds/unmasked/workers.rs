@@ -1,4 +1,5 @@
-//! Threads that compute one agency's vector after the other and add them up. Integers: no order changes the sum.
+//! Worker threads that compute and sum the agencies' vectors. The values are integers, so order does not affect the
+//! sum.
 
 use std::cmp::Reverse;
 use std::num::NonZeroUsize;
@@ -19,12 +20,12 @@ use crate::{parallel, trainers};
 /// One agency's part in an attempt.
 pub struct Task {
     pub agency: usize,
-    /// Which sum it is added to.
+    /// Index of the group sum to which the vector is added.
     pub group: usize,
     pub draws: Draws,
 }
 
-/// What all threads read in an attempt.
+/// The read-only inputs of an attempt, shared by all threads.
 pub struct View<'a> {
     pub job: &'a UnmaskedJob,
     pub state: &'a ModelState,
@@ -34,15 +35,15 @@ pub struct View<'a> {
     pub agencies: &'a [Agency],
 }
 
-/// What agencies keep for themselves after a round.
+/// The new client states after a round, by agency index.
 pub type Kept = Vec<(usize, Vec<f32>)>;
 
-/// As many as trainers of the model work at a time.
+/// One worker per concurrent trainer.
 pub struct Workers(Vec<Worker>);
 
 struct Worker {
     trainer: Box<dyn Trainer>,
-    /// By group.
+    /// Partial sums by group.
     sums: Vec<Vec<i64>>,
 }
 
@@ -56,7 +57,7 @@ impl Workers {
         trainers.map(|made| made.map(worker)).collect::<Result<_, _>>().map(Self)
     }
 
-    /// The sums of each group, and what agencies keep for themselves. `done` hears how many are through.
+    /// Returns each group's sum and the new client states. `done` receives the number of completed tasks.
     pub fn add(
         &mut self,
         view: &View<'_>,
@@ -133,7 +134,7 @@ impl Worker {
             .map_err(|error| error.to_string())?;
         let (all, round, clamp) =
             (view.agencies.len(), view.state.completed, view.operation.clamp());
-        // An attack is on the model.
+        // Attacks apply only to training rounds.
         if view.operation.operation.trains() {
             setup.conditions.spoil(all, task.agency, round, setup.seed, clamp, &mut values);
         }

@@ -1,4 +1,4 @@
-//! Whether a file needs to be told its encoding.
+//! Detects whether a file is UTF-8, and so needs no encoding setting.
 
 use std::io::{self, Read};
 
@@ -16,7 +16,7 @@ pub(super) fn is_utf8(mut file: impl Read) -> io::Result<bool> {
         }
         match std::str::from_utf8(&text) {
             Ok(_) => text.clear(),
-            // A letter that the chunk cuts off goes on in the next one.
+            // A character that is split at the end of the chunk continues in the next one.
             Err(error) if error.error_len().is_none() && read > 0 => {
                 text.drain(..error.valid_up_to());
             }

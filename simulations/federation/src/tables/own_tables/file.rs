@@ -17,12 +17,12 @@ use crate::error::SimulationError;
 pub struct NumberColumns(Option<HashSet<String>>);
 
 impl NumberColumns {
-    /// Whichever there are.
+    /// Selects every column.
     pub fn every() -> Self {
         Self(None)
     }
 
-    /// Of a job.
+    /// Selects a job's numeric columns.
     pub fn of(spec: &DataSpec) -> Self {
         let is_number = |feature: &&FeatureSpec| !matches!(feature, FeatureSpec::Category { .. });
         let features = spec.features.iter().filter(is_number).flat_map(FeatureSpec::columns);
@@ -61,13 +61,13 @@ impl TableFile {
         Self { path: path.to_owned(), reading, mapping, is_plain: false }
     }
 
-    /// The same, seen through another mapping.
+    /// Replaces the mapping.
     pub(super) fn mapped_by(self, mapping: Mapping) -> Self {
         Self { mapping, ..self }
     }
 
-    /// The same, of a form that is known by now. Where texts end is told by their marks alone, as it was when the form was
-    /// seen: nodes guard against somebody's marks, and would leave rows out.
+    /// Sets the detected CSV dialect. Quoted texts end only at their closing quote, as during detection. A node's
+    /// protection against stray quotes would drop rows here.
     pub(crate) fn of_form(mut self, form: Option<CsvForm>) -> Self {
         if let Some(form) = form {
             self.reading.csv = CsvForm { multiline: None, texts: None, ..form };
@@ -75,18 +75,18 @@ impl TableFile {
         self
     }
 
-    /// The same, including the rows whose cells are all empty.
+    /// Includes the rows whose cells are all empty.
     pub fn with_blank_rows(mut self) -> Self {
         self.reading.keeps_blank_rows = true;
         self
     }
 
-    /// What its cells mean.
+    /// Returns the file's mapping.
     pub fn mapping(&self) -> &Mapping {
         &self.mapping
     }
 
-    /// Whether anything means something else than it says.
+    /// Returns whether the mapping changes any cell or filters rows.
     pub(crate) fn has_meanings(&self) -> bool {
         let mapping = &self.mapping;
         let (plain, made) = (mapping.written().is_empty(), mapping.columns().next().is_some());
@@ -94,27 +94,27 @@ impl TableFile {
         is_otherwise || !mapping.missing().is_empty()
     }
 
-    /// Where it is.
+    /// Returns the file's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whether agencies' readers read the same from it without any setting.
+    /// Returns whether the file can be read correctly without any setting.
     pub(crate) fn is_plain(&self) -> bool {
         self.is_plain
     }
 
-    /// Columns that are made of the file's own.
+    /// Returns the names of the derived columns.
     pub fn made(&self) -> impl Iterator<Item = &str> {
         self.mapping.columns()
     }
 
-    /// The one of these that is meant by a column.
+    /// Returns the derived column to which `column` refers.
     pub(crate) fn made_for(&self, column: &str) -> Option<&str> {
         self.mapping.made_for(column)
     }
 
-    /// The table as it is in the file.
+    /// Opens the table without applying the mapping.
     pub fn open(&self) -> Result<Box<dyn Table>, DataError> {
         source::open(&self.path, self.reading.clone())
     }
@@ -171,7 +171,7 @@ pub(super) fn format_of(path: &Path) -> Format {
     }
 }
 
-/// The tenth of all values that each is in, from 0; equal ones are in one.
+/// Returns each value's decile, counted from 0. Equal values share a decile.
 fn tenths(values: &[f32]) -> Vec<u32> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f32::total_cmp);

@@ -1,4 +1,4 @@
-//! A folder of tables that somebody brings: `<agency>/train.csv` for each agency and `test.csv`, or the same as Parquet,
+//! A user-supplied folder of tables: `<agency>/train.csv` for each agency and `test.csv`, or the same as Parquet,
 //! each in one file or a folder of several. A folder without `test.csv` may have `<agency>/<dataset>.csv` instead.
 //!
 //! Simulations read plain CSV. Tables in other formats are copied into it first.
@@ -17,7 +17,7 @@ use crate::error::{SimulationError, make_folder};
 use crate::tables::data::{DataDir, missing};
 use crate::tables::partition::{hold_out, write_plain};
 
-/// The folder.
+/// A user-supplied folder of tables.
 #[derive(Debug, Clone, PartialEq)]
 pub struct OwnTables {
     root: PathBuf,
@@ -73,7 +73,7 @@ impl OwnTables {
         if self.root.is_file() {
             let path = self.root.display();
             let problem =
-                "is a file, and `data` a folder of tables: [partition] deals one table out";
+                "is a file, but `data` must be a folder of tables: [partition] splits a single table";
             return Err(SimulationError::Data(format!("{path} {problem}")));
         }
         let absent = self.paths(agencies).into_iter().find(|path| !is_table(path));
@@ -92,8 +92,8 @@ impl OwnTables {
             || (is_split && files.iter().all(|(from, _)| is_plain(from)))
     }
 
-    /// The tables as plain CSV: where they are or, if they have another format or will be `spoilt` by an attack, as copies
-    /// in `to`.
+    /// Returns the tables as plain CSV. They are used in place unless they need conversion or an attack will poison
+    /// them, in which case they are copied to `to`.
     ///
     /// # Errors
     /// If a table is missing or cannot be read or written, or a copy would overwrite it.
@@ -135,7 +135,7 @@ impl OwnTables {
         Ok(to)
     }
 
-    /// What is wrong with the original tables, if their copies cannot be used.
+    /// Returns the error in the original tables, for when their copies cannot be used.
     pub fn mistake(
         &self,
         agencies: &[String],

@@ -1,7 +1,7 @@
-//! Tables that people bring into a simulation, in the formats of their own programs. The format is read off each file, as
-//! when an agency registers a dataset; the scenario's `[tables]` says the rest.
+//! User-supplied tables for a simulation. Each file's format is detected as at dataset registration, and the scenario's
+//! `[tables]` section supplies the rest.
 //!
-//! Knows files, and of a job its columns. Does not know who gets which rows.
+//! This module uses only the files and a job's columns. It is independent of how rows are partitioned.
 
 mod encoding;
 mod file;
@@ -31,14 +31,14 @@ pub(crate) use self::lookup::{has_table_name, tables_named};
 pub use self::refusals::with_options;
 use crate::error::SimulationError;
 
-/// `[tables]`, or options of a command: what the files do not show of their own format.
+/// Format settings that cannot be detected from the files: the `[tables]` section, or a command's options.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, clap::Args)]
 #[serde(default, deny_unknown_fields)]
 pub struct TableFormat {
-    /// The encoding of text that is neither UTF-8 nor marked.
+    /// The text encoding, if it is not UTF-8 and there is no byte order mark.
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
-    /// The character between cells, if it is none of the usual ones.
+    /// The character between cells, if it is not a comma, semicolon, tab or bar.
     #[arg(long, value_name = "CHARACTER")]
     delimiter: Option<char>,
     /// The decimal mark, `.` or `,`; the other one may separate thousands.
@@ -47,7 +47,7 @@ pub struct TableFormat {
     /// Texts that mean that a cell is missing.
     #[arg(long, value_name = "TEXT,..", value_delimiter = ',', allow_hyphen_values = true)]
     missing: Vec<String>,
-    /// The time zone for moments that say how far their clock is from UTC, and for those of Parquet.
+    /// The time zone to which timestamps with a UTC offset, and Parquet timestamps, are converted.
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     timezone: Option<String>,
     /// The worksheet of an Excel workbook that has several.
@@ -62,10 +62,10 @@ pub struct TableFormat {
     /// Lines or rows above the header, or above the first record of fixed-width text.
     #[arg(long, value_name = "N")]
     lines_above: Option<usize>,
-    /// Which rows count: an expression, as in an agency's mapping.
+    /// A row filter expression, as in an agency's mapping.
     #[arg(skip)]
     rows: Option<String>,
-    /// Columns that are made of the files' own, by the rules of an agency's mapping.
+    /// Derived columns, defined by rules as in an agency's mapping.
     #[arg(skip)]
     columns: toml::Table,
 }
@@ -80,7 +80,7 @@ impl TableFormat {
             return Err("tables.decimal: \".\" or \",\"".into());
         }
         let words = |MappingError { rule, problem }| match rule.as_str() {
-            // About a key that no rule has, with a line that nobody has written.
+            // The error is about an unknown key. Omit its location, which refers to generated text.
             MappingError::WHOLE_FILE => {
                 format!("tables.columns: {}", problem.lines().last().unwrap_or_default())
             }
@@ -89,18 +89,18 @@ impl TableFormat {
         self.mapping("").map(drop).map_err(words)
     }
 
-    /// The same, with only those rows for which these expressions are true.
+    /// Sets the row filter to the conjunction of `conditions`.
     pub fn only_where(self, conditions: &[String]) -> Self {
         Self { rows: (!conditions.is_empty()).then(|| conditions.join(" and ")), ..self }
     }
 
-    /// The same, with these mapping rules for columns.
+    /// Adds mapping rules for columns.
     pub fn with_rules(mut self, rules: toml::Table) -> Self {
         self.columns.extend(rules);
         self
     }
 
-    /// As `[tables]` of a scenario; `None` where the files say everything.
+    /// Returns the settings as a scenario's `[tables]` section, or `None` if all are defaults.
     pub fn section(&self) -> Option<String> {
         let mut section = toml::Table::try_from(self).unwrap_or_default();
         let is_empty = |value: &Value| match value {
@@ -115,8 +115,9 @@ impl TableFormat {
         (!section.is_empty()).then(|| toml::to_string(&nested(section)).unwrap_or_default())
     }
 
-    /// The formats to try for a table that comes after a run's own, the first one first. Codes for missing cells, clock
-    /// and made columns are `theirs`, unless these settings say otherwise; all else only where the file does not show it.
+    /// Returns the formats to try, in order, for a new table that is used with a run's model. Missing-value codes, the
+    /// time zone and derived columns come from `run_format` unless these settings override them. The run's other
+    /// settings are only a fallback.
     pub fn after(&self, theirs: &Self) -> [Self; 3] {
         let missing = if self.missing.is_empty() { &theirs.missing } else { &self.missing };
         let timezone = self.timezone.as_ref().or(theirs.timezone.as_ref());
@@ -132,11 +133,11 @@ impl TableFormat {
             lines_above: self.lines_above.or(theirs.lines_above),
             ..usual.clone()
         };
-        // Somebody may have made the columns already.
+        // The last candidate is for a table that already has the derived columns.
         [usual, whole, made]
     }
 
-    /// The same as an agency's mapping, together with what was `found` in a file.
+    /// Converts the settings to an agency's mapping, and appends the detected settings `found`.
     fn mapping(&self, found: &str) -> Result<Mapping, MappingError> {
         let (missing, columns) =
             (Value::from(self.missing.clone()), Value::Table(self.columns.clone()));
@@ -153,7 +154,7 @@ impl TableFormat {
         Mapping::parse(&(text + found))
     }
 
-    /// A file as these settings alone say that it is read; the rest is still to be seen from it.
+    /// Describes a file by these settings alone, before its format is detected.
     ///
     /// # Errors
     /// If it cannot be read.
@@ -183,7 +184,7 @@ impl TableFormat {
         Ok(TableFile::new(path, reading, mapping))
     }
 
-    /// How a file is read for a job with these numeric columns. Looks at all of their cells.
+    /// Detects a file's format for a job with these numeric columns, by inspecting all of their cells.
     ///
     /// # Errors
     /// If it cannot be read, or its numbers are ambiguous.
@@ -199,7 +200,7 @@ impl TableFormat {
         self.seen(file, &found)
     }
 
-    /// A file with what was found in it.
+    /// Applies detected settings to a file.
     ///
     /// # Errors
     /// If a column has a name that no mapping can have.
@@ -208,7 +209,7 @@ impl TableFormat {
         Ok(file.mapped_by(mapping))
     }
 
-    /// How the numeric columns of a file are written.
+    /// Detects the formats of a file's numeric columns.
     fn look(&self, file: &TableFile, numbers: &NumberColumns) -> Result<Findings, DataError> {
         let mut table = file.open()?;
         let names = table.names().unwrap_or_default();
@@ -221,7 +222,7 @@ impl TableFormat {
         Ok(self.settle(found, &own))
     }
 
-    /// What was found about these columns, together with what the settings say where the columns do not show it.
+    /// Restricts the findings to the given columns, and resolves their ambiguities from the settings.
     pub fn settle(&self, found: Findings, own: &[String]) -> Findings {
         let Findings { written, mut unclear, decimals, .. } = found;
         let keys: HashMap<String, &String> =
@@ -244,7 +245,7 @@ impl TableFormat {
         Findings { written, unclear, ..Findings::default() }
     }
 
-    /// What is wrong with the first of these files that a job cannot use, by its own line numbers.
+    /// Returns the error in the first file that the job cannot use, with that file's own line numbers.
     pub fn mistake(
         &self,
         paths: &[PathBuf],
@@ -257,8 +258,8 @@ impl TableFormat {
     }
 }
 
-/// The columns that say how these are written: all of a file, but not where commas separate its cells. There `"1,5"` may
-/// be two codes.
+/// Returns the columns from which the number format of `own` is inferred. These are all columns of the file unless it
+/// is comma-separated, where `"1,5"` may be two codes.
 pub(crate) fn telling(table: &dyn Table, own: &[String]) -> Vec<String> {
     let separator = table.notes().form.and_then(|form| form.delimiter);
     let (mut names, mut others) = (own.to_vec(), Vec::new());

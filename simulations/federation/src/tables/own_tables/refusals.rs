@@ -1,5 +1,5 @@
-//! Errors about a table, for people who simulate: unlike at agencies they may show cells, and they name settings of the
-//! scenario in the place of mappings and options.
+//! Table errors for simulation users. Unlike errors at agencies, they may quote cells, and they refer to scenario
+//! settings instead of mappings and options.
 
 use std::io::BufRead as _;
 
@@ -13,22 +13,22 @@ use tributary_data::source::{Format, Row, column_key};
 use super::TableFile;
 use crate::error::SimulationError;
 
-/// What to do about text in another encoding.
+/// Returns the advice for text that is not UTF-8.
 fn encoding_advice() -> String {
     format!(
-        "text that is not UTF-8: save the table so (Excel calls it \"CSV UTF-8\"), or name its encoding \
+        "text that is not UTF-8: save the table as UTF-8 (Excel calls it \"CSV UTF-8\"), or name its encoding \
          {IN_SCENARIO}: encoding = \"windows-1252\""
     )
 }
 
-/// What to do about text whose encoding no option has.
-const OF_DOS: &str = "text that is not UTF-8 and looks like that of MS-DOS, which is not read: save the table as UTF-8";
+/// Advice for the unsupported MS-DOS encoding.
+const OF_DOS: &str = "text that is not UTF-8 and looks like an MS-DOS encoding, which is not supported: save the table as UTF-8";
 
-/// What to do about texts as Spark and MySQL write them.
+/// Advice for backslash-escaped quotes, as Spark and MySQL write them.
 const ESCAPED: &str = "; within texts, quotation marks have a backslash before them, and CSV has them twice: let the program \
                        write \"\" (Spark: .option(\"escape\", \"\\\"\")), or save the table as Parquet";
 
-/// What to do about columns of fixed width.
+/// Advice for fixed-width columns.
 const ALIGNED: &str = "; columns that are aligned with several blanks are fixed-width text: name its layout with --layout";
 
 /// Advice for agencies, and what replaces it here.
@@ -42,16 +42,16 @@ const ADVICE: [(&str, &str); 4] = [
 /// Where a setting for tables is written.
 const IN_SCENARIO: &str = "in the scenario, under [tables]";
 
-/// Settings that errors tell people to write into a scenario, and that commands without one have as options.
+/// Scenario settings that errors recommend, which commands without a scenario take as options.
 const OPTIONS: [&str; 3] = ["encoding", "delimiter", "decimal"];
 
 /// How findings ask for a setting, and how to ask for its option.
 const REQUESTS: [(&str, &str); 2] = [
-    (Ambiguity::SET_DECIMAL, "say --decimal \".\" or \",\""),
-    (Ambiguity::SET_DATE_ORDER, "say --date \"M/D/YYYY\" or \"D/M/YYYY\""),
+    (Ambiguity::SET_DECIMAL, "use --decimal \".\" or \",\""),
+    (Ambiguity::SET_DATE_ORDER, "use --date \"M/D/YYYY\" or \"D/M/YYYY\""),
 ];
 
-/// An error about a table that names options: no scenario is read here.
+/// Rewrites a table error to refer to command-line options instead of scenario settings.
 pub fn with_options(error: SimulationError) -> SimulationError {
     let SimulationError::Data(mut text) = error else { return error };
     for name in OPTIONS {
@@ -63,11 +63,11 @@ pub fn with_options(error: SimulationError) -> SimulationError {
     SimulationError::Data(text)
 }
 
-/// Most column names that are listed where one is missing.
+/// Maximum number of column names listed in a missing-column error.
 const NAMES: usize = 12;
 
 impl TableFile {
-    /// An error about the file, with its name, what is in the cell, and what to set.
+    /// Returns an error that names the file, quotes the cell and recommends a setting.
     pub fn refused(&self, error: &DataError) -> SimulationError {
         let mut text = match error {
             DataError::Unreadable { line, .. } if error.is_foreign_text() => {
@@ -87,7 +87,7 @@ impl TableFile {
         SimulationError::Data(if text.contains(&name) { text } else { format!("{name}: {text}") })
     }
 
-    /// An error about a column that may mean two things, with what to set.
+    /// Returns an error for a column with an ambiguous format, which recommends a setting.
     pub(crate) fn unclear(&self, open: &Ambiguity) -> SimulationError {
         let Ambiguity { column, problem, .. } = open;
         let place = if open.asks_for_setting { format!(" {IN_SCENARIO}") } else { String::new() };
@@ -111,7 +111,7 @@ impl TableFile {
             }
             DataError::Label { line, column, .. } if self.cell(*line, column)?.is_empty() => {
                 let rows = format!("rows = \"not missing(`{column}`)\"");
-                Some(format!("; to leave such rows out, say {IN_SCENARIO}: {rows}"))
+                Some(format!("; to leave such rows out, set {IN_SCENARIO}: {rows}"))
             }
             DataError::Number { line, column }
             | DataError::Label { line, column, .. }
@@ -128,13 +128,13 @@ impl TableFile {
         line.windows(2).any(|pair| pair == b"\\\"")
     }
 
-    /// Whether letters stand where MS-DOS had them.
+    /// Returns whether the file appears to use an MS-DOS code page.
     fn is_of_dos(&self) -> bool {
         let found = self.open().and_then(|mut table| survey(table.as_mut(), &[]));
         found.is_ok_and(|found| found.of_dos)
     }
 
-    /// Why a column is not found although people see it, or which columns there are.
+    /// Explains why an apparently present column was not found, or lists the available columns.
     fn of_header(&self, none_is_near: bool) -> Option<String> {
         let names = self.open().ok()?.names()?;
         if names.iter().any(|name| name.contains(char::REPLACEMENT_CHARACTER)) {
@@ -148,7 +148,7 @@ impl TableFile {
                 None if name.trim().contains("  ") => format!("{one}{ALIGNED}"),
                 Some(named) => format!("{one}, without {:?} between cells", char::from(named)),
                 None => format!(
-                    "{one}. If something else than a comma, semicolon, tab or bar separates the cells, name it \
+                    "{one}. If something other than a comma, semicolon, tab or bar separates the cells, name it \
                      {IN_SCENARIO}: delimiter = \" \""
                 ),
             });
@@ -159,7 +159,7 @@ impl TableFile {
         none_is_near.then(|| format!("; there are {told}{more}"))
     }
 
-    /// The refused cell, and how its column is written.
+    /// Quotes the rejected cell and describes its column's format.
     fn of_cell(&self, line: u64, column: &str) -> Option<String> {
         let cell = self.cell(line, column)?;
         let mut said = format!("; it is {cell:?}");
@@ -170,14 +170,14 @@ impl TableFile {
             let how = match (written.decimal, &written.date) {
                 (Some(mark), _) => format!("has {mark:?} before decimals"),
                 (_, Some(pattern)) => format!("holds dates like {pattern}"),
-                _ => "says t and f for true and false".to_owned(),
+                _ => "uses t and f for true and false".to_owned(),
             };
             said += &format!(" (the whole column {how}: save the table with plain numbers)");
         } else if cell.contains(',')
             && cell.bytes().all(|b| b.is_ascii_digit() || b",.-".contains(&b))
         {
             said += &format!(
-                ". If a comma stands before decimals, say so {IN_SCENARIO}: decimal = \",\""
+                ". If the table uses decimal commas, set this {IN_SCENARIO}: decimal = \",\""
             );
         }
         Some(said)

@@ -1,4 +1,4 @@
-//! Tables as other programs save them: what agencies get, and the errors about those that cannot be read.
+//! Tests tables saved by other programs: their converted contents, and the errors for unreadable ones.
 
 use std::fs;
 
@@ -70,7 +70,7 @@ fn folder(root: &Path, ending: &str, content: &[u8], settings: &str) -> OwnTable
     OwnTables::new(root.to_owned(), format)
 }
 
-/// The table of an agency, as far as it is in UTF-8, or what is wrong with it.
+/// Returns an agency's converted table as UTF-8, or the error.
 fn read(ending: &str, content: &[u8], settings: &str) -> Result<String, String> {
     let (dir, job) = (tempfile::tempdir().unwrap(), job());
     let own = folder(&dir.path().join("own"), ending, content, settings);
@@ -98,7 +98,7 @@ fn tables_of_many_programs_are_one_table() {
     ] {
         assert_eq!(read("csv", &content, settings).as_deref(), Ok(PLAIN), "{name}");
     }
-    // These the readers take as they are.
+    // These files are read without conversion.
     assert_eq!(read("csv", PLAIN.as_bytes(), "").as_deref(), Ok(PLAIN));
     assert_eq!(read("csv", &wide(&saved("\t", ".", "")), "").as_deref(), Ok(""));
 }
@@ -148,7 +148,7 @@ fn what_a_table_cannot_say_itself_has_a_setting() {
     for (settings, expected) in [
         ("decimal = \";\"", "tables.decimal: \".\" or \",\""),
         ("encoding = \"cp850\"", "tables.encoding: unknown encoding \"cp850\""),
-        ("delimiter = \"ü\"", "tables.delimiter: one ASCII character"),
+        ("delimiter = \"ü\"", "tables.delimiter: must be one ASCII character"),
         ("timezone = \"Berlin\"", "tables.timezone: there is no time zone \"Berlin\""),
         ("rows = \"zahl >\"", "tables.rows: "),
         ("columns.age.expr = \"year(\"", "tables.columns.age: "),
@@ -174,7 +174,7 @@ fn rows_and_columns_are_made_as_at_agencies() {
     let unlabelled = read("csv", table.as_bytes(), age).unwrap_err();
     assert!(unlabelled.contains("line 4") && unlabelled.ends_with(known.trim()), "{unlabelled}");
     let undated = read("csv", table.replace("31.1.1980", "then").as_bytes(), &both).unwrap_err();
-    assert!(undated.contains("line 2: column \"zahl\" is made of a date"), "{undated}");
+    assert!(undated.contains("line 2: column \"zahl\" is derived from a date"), "{undated}");
     assert!(undated.contains("date(column, 'DD.MM.YYYY')"), "{undated}");
     let absent = read("csv", table.replace("geboren", "alter").as_bytes(), &both).unwrap_err();
     assert!(
@@ -188,7 +188,7 @@ fn a_made_column_may_have_the_letters_of_another_one() {
     let table = PLAIN.replace("zahl", "Zahl");
     let made = "columns.zahl.expr = \"`größe` * 2\"\n";
     let refused = read("csv", table.as_bytes(), made).unwrap_err();
-    let words = "tables.columns.zahl: the file has a column \"Zahl\" of its own";
+    let words = "tables.columns.zahl: the file already has a column \"Zahl\"";
     assert!(refused.contains(words), "{refused}");
     let cells = [",zahl\n", ",25\n", ",14\n", ",1\n"];
     let expected: String =
@@ -208,7 +208,7 @@ fn refusals_name_what_a_scenario_can_say() {
         (PLAIN.replace("\n7,", "\n\"7,1\",").into_bytes(), "under [tables]: decimal = \",\""),
         (PLAIN.replace("\n7,", "\n2,7,").into_bytes(), "row.names = FALSE"),
         (b"{\"a\": 1}\n".to_vec(), "JSON: save the table as CSV or Parquet"),
-        (b"\x80\x05\x95\0\0\n".to_vec(), "a pickle of Python: write the table as Parquet or CSV"),
+        (b"\x80\x05\x95\0\0\n".to_vec(), "a Python pickle: write the table as Parquet or CSV"),
         (
             PLAIN.replacen("größe", "weight", 1).into_bytes(),
             "; there are \"weight\", \"stadt\", \"zahl\"",
@@ -219,7 +219,7 @@ fn refusals_name_what_a_scenario_can_say() {
         assert!(problem.contains("own/north/train.csv"), "{problem}");
         assert!(!problem.contains("mapping") && !problem.contains("--format"), "{problem}");
     }
-    // Nobody is told to name what is named.
+    // The error does not suggest a setting that is already given.
     let problem = read("csv", saved(" ", ".", "").as_bytes(), "delimiter = \";\"").unwrap_err();
     assert!(problem.ends_with("tage\", without ';' between cells"), "{problem}");
 }
@@ -255,5 +255,5 @@ fn a_users_own_tables_are_copied_and_never_changed() {
     assert_eq!(fs::read_to_string(root.join("isle/train.csv")).unwrap(), PLAIN);
     let file = OwnTables::new(root.join("test.csv"), TableFormat::default());
     let problem = file.check(&job.agencies).unwrap_err().to_string();
-    assert!(problem.contains("[partition] deals one table out"), "{problem}");
+    assert!(problem.contains("[partition] splits a single table"), "{problem}");
 }

@@ -1,9 +1,9 @@
-//! Who gets which row.
+//! Assigns rows to agencies.
 //!
-//! Arithmetic on row numbers: reads and writes nothing. The held-out rows follow from the seed before anything is dealt
-//! out, so that partitions of one table with one seed are measured on the same records.
+//! This module works on row indices and does no I/O. Test rows are drawn from the seed first, so all partitions of a
+//! table with one seed are evaluated on the same records.
 //!
-//! What is dealt out are units: single rows, or persons with all of theirs.
+//! The assigned units are single rows, or persons with all of their rows.
 
 use rand_chacha::ChaCha20Rng;
 
@@ -11,13 +11,13 @@ use super::PartitionRule;
 use super::rows::Rows;
 use crate::draws::{dirichlet, shuffle, stream, uniform};
 
-/// Stands for the rows that nobody trains on.
+/// Marks a test row.
 pub(super) const HELD_OUT: u32 = u32::MAX;
 
-/// The agency of each row, or [`HELD_OUT`]. Every agency has one at least.
+/// Returns the agency of each row, or [`HELD_OUT`]. Every agency gets at least one row.
 ///
 /// # Errors
-/// If the rows do not do for so many agencies; then what to change.
+/// If there are too few rows for the number of agencies. The message gives the remedy.
 pub(super) fn deal(
     rows: &Rows,
     by: &PartitionRule,
@@ -31,7 +31,7 @@ pub(super) fn deal(
     if all == 0 {
         return Err("it has no records".to_owned());
     }
-    // Whoever goes by a column that tells persons apart holds some of its values out.
+    // If the partition column identifies persons, some of its values must be held out entirely.
     let spare = match by {
         PartitionRule::Column { .. } if rows.has_persons() => rows.kinds().saturating_sub(agencies),
         _ => 0,
@@ -39,13 +39,13 @@ pub(super) fn deal(
     let train = training_units(rows, spare, held_out, seed);
     if held_out > 0.0 && train.len() == all {
         return Err(format!(
-            "of {all} {what} none can be held out: raise test_share, take fewer agencies, or name a test table"
+            "of {all} {what} none can be held out: raise test_share, use fewer agencies, or name a test table"
         ));
     }
     if train.len() < agencies {
         let left = train.len();
         return Err(format!(
-            "{left} {what} to train on for {agencies} agencies: take at most {left}"
+            "{left} {what} to train on for {agencies} agencies: use at most {left}"
         ));
     }
     let (mut to, rng) = (vec![HELD_OUT; rows.count()], &mut stream(seed, "dealt out", &[]));
@@ -71,7 +71,7 @@ pub(super) fn deal(
         PartitionRule::Column { column } => {
             let agency_of = by_value(rows, &train, names, rng).map_err(|most| {
                 format!(
-                    "column {column:?} has {most} values for {agencies} agencies: take at most {most}"
+                    "column {column:?} has {most} values for {agencies} agencies: use at most {most}"
                 )
             })?;
             for row in train.iter().flat_map(|unit| rows.of_unit(unit)) {
@@ -86,7 +86,7 @@ pub(super) fn deal(
     Ok(to)
 }
 
-/// The units that are not held out, in random order. Every kind keeps a row at least, but for so many that are `spare`.
+/// Returns the training units in random order. At most `spare` partition keys lose all their rows to the test set.
 fn training_units(rows: &Rows, mut spare: usize, held_out: f64, seed: u64) -> Vec<u32> {
     let mut order: Vec<u32> = (0..rows.units() as u32).collect();
     shuffle(&mut order, &mut stream(seed, "held out", &[]));
@@ -114,23 +114,24 @@ fn training_units(rows: &Rows, mut spare: usize, held_out: f64, seed: u64) -> Ve
     order
 }
 
-/// As many rows as these shares of them say, one each at least.
+/// Converts shares to row counts of at least 1.
 fn sizes(shares: &[f64], rows: usize) -> Vec<usize> {
     let free = rows.saturating_sub(shares.len());
     let (mut sum, mut before) = (0.0, 0);
     let size = |share: &f64| {
         sum += share;
-        // Rounded sums, so that nothing is lost: the last of them is 1 but for rounding.
+        // Round the cumulative shares, which end at 1, so that no row is lost.
         let upto = ((sum * free as f64).round() as usize).clamp(before, free);
         1 + upto - std::mem::replace(&mut before, upto)
     };
     shares.iter().map(size).collect()
 }
 
-/// The agency of each kind: that of its name, if there is one. The others are dealt out so that all agencies have as many.
+/// Returns the agency of each partition key. A key goes to the agency of the same name, if any; the others are
+/// distributed evenly.
 ///
 /// # Errors
-/// How many agencies can have a kind.
+/// If there are too few keys. The error is the maximum possible number of agencies.
 fn by_value(
     rows: &Rows,
     train: &[u32],
@@ -151,7 +152,7 @@ fn by_value(
     if most < agencies.len() {
         return Err(most);
     }
-    // Whoever has fewest comes first.
+    // Agencies with the fewest keys come first.
     let named = &named;
     let order = (0..).flat_map(|most| (0..named.len()).filter(move |at| named[*at] <= most));
     let mut order: Vec<usize> = order.take(others).collect();
@@ -165,8 +166,8 @@ fn by_value(
     Ok(kinds.into_iter().map(agency).collect())
 }
 
-/// Each agency draws its shares of the labels, and then its units by them as long as there are any. A person's label is
-/// that of the first row.
+/// Each agency draws its label proportions, then draws units accordingly while any remain. A person's label is that of
+/// their first row.
 fn by_label(
     rows: &Rows,
     train: &[u32],
@@ -201,8 +202,8 @@ fn by_label(
     }
 }
 
-/// Sums of the shares up to each label, those that are used up left out. Where nothing is left of what an agency would
-/// take, it takes of the others as many as there are.
+/// Returns the cumulative shares of the labels that have units left. If all of an agency's labels have run out, the
+/// others are weighted by their remaining units.
 fn sums(shares: &[f64], piles: &[Vec<u32>]) -> Vec<f64> {
     let up_to = |weight: &dyn Fn(usize, &Vec<u32>) -> f64| {
         let mut sum = 0.0;

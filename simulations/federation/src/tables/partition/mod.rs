@@ -1,7 +1,7 @@
-//! One table dealt out to agencies, the way that experiments with federated learning are set up.
+//! Partitions one table among agencies, as is usual in federated learning experiments.
 //!
-//! Writes the same folder of CSV files that real tables come in. Rows go from file to file, and what is in memory does
-//! not grow with the table but for a number a row. Knows the job's label and agencies, and nothing of training.
+//! The output is the same folder of CSV files as for real tables. Rows are streamed, and memory grows by only one
+//! number per row. This module uses the job's label and agencies, and is independent of training.
 
 mod deal;
 mod hold_out;
@@ -26,24 +26,25 @@ pub use rows::agency_name;
 use writing::TableWriter;
 pub(crate) use writing::write_plain;
 
-/// Share of the records that is held out, if the scenario does not say.
+/// Default fraction of the records that is held out.
 const TEST_SHARE: f64 = 0.2;
 
-/// A table, and who gets which of its rows.
+/// A table and the rule for assigning its rows.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Partition {
     /// The table: CSV or Parquet.
     pub table: PathBuf,
-    /// How it is written, and the one that measures.
+    /// The format of the table and of the test table.
     pub format: TableFormat,
-    /// The records that nobody trains on.
+    /// The source of the test records.
     pub test: TestRecords,
-    /// How records are dealt out.
+    /// The rule that assigns records to agencies.
     pub by: PartitionRule,
-    /// Column whose values tell persons apart. The rows of one are either trained on or held out and, unless records go by
-    /// a column, at one agency: real ones protect a person at each of them, and not over all.
+    /// The column that identifies persons. A person's rows are all trained on or all held out. Unless the partition is
+    /// by column, they also go to one agency, because real agencies protect a person per agency and not across
+    /// agencies.
     pub keep_together: Option<String>,
-    /// Seed of who gets what.
+    /// Seed of the assignment.
     pub seed: u64,
 }
 
@@ -56,17 +57,17 @@ pub enum TestRecords {
     Table(PathBuf),
 }
 
-/// How records are dealt out to agencies.
+/// The rule that assigns records to agencies.
 #[derive(Debug, Clone, PartialEq)]
 pub enum PartitionRule {
-    /// Any record to any agency, all of which get as many.
+    /// Uniformly at random, with equal agency sizes.
     Iid,
-    /// Each agency has its own mix of labels, drawn from `Dir(alpha p)`, p being the labels' shares in the whole table,
-    /// and as many records as the others (Hsu, Qi and Brown 2019, "Measuring the effects of non-identical data
-    /// distribution for federated visual classification", section 3). Of what is used up, those that come last get
-    /// less.
+    /// Label skew: agencies have equal sizes, and each draws its label mix from `Dir(alpha p)`, where p holds the
+    /// labels' shares in the whole table (Hsu, Qi and Brown 2019, "Measuring the effects of non-identical data
+    /// distribution for federated visual classification", section 3). Later agencies get less of a label that has run
+    /// out.
     Dirichlet {
-        /// The smaller, the more agencies differ.
+        /// Concentration. Smaller values make agencies differ more.
         alpha: f64,
     },
     /// Records with one value of a column stay together: one value an agency, or several where there are more values. An
@@ -75,15 +76,15 @@ pub enum PartitionRule {
         /// The column.
         column: String,
     },
-    /// Any record to any agency, whose shares of the table are drawn from `Dir(alpha)` (Li, Diao, Chen and He 2022,
-    /// "Federated learning on non-IID data silos: an experimental study", section IV).
+    /// Quantity skew: records go to random agencies, whose shares of the table are drawn from `Dir(alpha)` (Li, Diao,
+    /// Chen and He 2022, "Federated learning on non-IID data silos: an experimental study", section IV).
     Quantity {
-        /// The smaller, the more their sizes differ.
+        /// Concentration. Smaller values make agency sizes differ more.
         alpha: f64,
     },
 }
 
-/// `[partition]`, as it is written.
+/// The `[partition]` section of a scenario file.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PartitionSection {
@@ -109,11 +110,11 @@ enum RuleName {
 }
 
 impl PartitionSection {
-    /// Puts generated names in the place of the job's agencies, if the section says how many there are: `a001`, `a002`
-    /// and so on. Thresholds that followed from their number follow from the new one.
+    /// If the section sets a number of agencies, replaces the job's agencies by `a001`, `a002` and so on. Default
+    /// thresholds are recomputed for the new number.
     ///
     /// # Errors
-    /// If no job can have so many.
+    /// If the number is out of range.
     pub fn name_agencies(&self, job: &mut JobSpec) -> Result<(), String> {
         let Some(count) = self.agencies else { return Ok(()) };
         if !(3..=MAX_SIMULATED).contains(&count) {
@@ -128,12 +129,12 @@ impl PartitionSection {
         Ok(())
     }
 
-    /// Whether it says how many agencies there are.
+    /// Returns whether the section sets the number of agencies.
     pub fn has_agencies(&self) -> bool {
         self.agencies.is_some()
     }
 
-    /// Checks it. Paths are relative to `folder`, and tables are written in this `format`.
+    /// Validates the section. Paths are relative to `folder`, and the tables have the given `format`.
     ///
     /// # Errors
     /// The field and what it must be.
@@ -150,7 +151,7 @@ impl PartitionSection {
             (None, share) => TestRecords::Share(share.unwrap_or(TEST_SHARE)),
             (Some(_), Some(_)) => {
                 return Err(
-                    "partition: either test or test_share, which both hold records out".into()
+                    "partition: set either test or test_share, not both".into()
                 );
             }
         };
@@ -178,7 +179,7 @@ impl PartitionSection {
         let alpha = || {
             let alpha = self.alpha.filter(|alpha| (1e-3..=1e6).contains(alpha));
             alpha.ok_or(
-                "partition.alpha: between 0.001 and 1,000,000; less makes agencies differ more",
+                "partition.alpha: between 0.001 and 1,000,000; smaller values make agencies differ more",
             )
         };
         let labelled = job.data.has_label();
@@ -186,13 +187,13 @@ impl PartitionSection {
             RuleName::Iid => PartitionRule::Iid,
             RuleName::Dirichlet if !labelled => {
                 return Err(
-                    "partition.by: \"dirichlet\" goes by labels, and the job has none".into()
+                    "partition.by: \"dirichlet\" splits by labels, and the job has none".into()
                 );
             }
             RuleName::Dirichlet => PartitionRule::Dirichlet { alpha: alpha()? },
             RuleName::Quantity => PartitionRule::Quantity { alpha: alpha()? },
             RuleName::Column => PartitionRule::Column {
-                column: self.column.clone().ok_or("partition.column: the column to go by")?,
+                column: self.column.clone().ok_or("partition.column: specify the column to split by")?,
             },
         };
         if self.alpha.is_some() && matches!(self.by, RuleName::Iid | RuleName::Column) {
@@ -207,10 +208,11 @@ impl PartitionSection {
 }
 
 impl Partition {
-    /// Writes `<agency>/train.csv` and `test.csv` into `root`. `tell` hears who got what, where names do not say it.
+    /// Writes `<agency>/train.csv` and `test.csv` into `root`. `on_note` receives the column values that were assigned
+    /// to an agency of another name.
     ///
     /// # Errors
-    /// If the table cannot be read, or does not do for so many agencies: then what to change.
+    /// If the table cannot be read or is too small for the number of agencies. The message gives the remedy.
     pub fn write(
         &self,
         job: &JobSpec,
@@ -253,7 +255,7 @@ impl Partition {
         Ok(root.of_persons(self.keep_together.clone()))
     }
 
-    /// Who gets what, for whoever reads the results.
+    /// Describes the partition for users.
     pub fn in_words(&self) -> String {
         let rule = match &self.by {
             PartitionRule::Iid => "at random".to_owned(),
@@ -269,8 +271,8 @@ impl Partition {
         format!("partition: {table} {rule}")
     }
 
-    /// What is wrong with the table itself, where a part of it cannot be used: that is the file, with its own lines, which
-    /// people can mend.
+    /// Returns the error in the source table, for when a partition cannot be used. It refers to the file and line that
+    /// the user can correct.
     pub fn mistake(&self, spec: &DataSpec, assets: &Assets) -> Option<SimulationError> {
         self.format.mistake(&self.tables(), spec, assets)
     }
@@ -281,7 +283,7 @@ impl Partition {
         [&self.table].into_iter().chain(test).cloned().collect()
     }
 
-    /// What decides about each row.
+    /// Reads each row's partition key and person.
     fn rows(&self, job: &JobSpec, table: &TableFile) -> Result<Rows, SimulationError> {
         let (column, classes) = match &self.by {
             PartitionRule::Iid | PartitionRule::Quantity { .. } => (None, Vec::new()),

@@ -1,6 +1,6 @@
-//! What decides about each row of a table: of which kind it is, and which others it stays with.
+//! The partition key of each row, and the grouping of rows by person.
 //!
-//! Keeps a number a row, and each text once.
+//! One number is stored per row, and each distinct text once.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -12,16 +12,16 @@ use crate::error::some_of;
 /// The rows of a table.
 #[derive(Debug, Default)]
 pub(super) struct Rows {
-    /// The kind of each: its label, its value in a column, or one for all.
+    /// Each row's partition key: its label, its value in a column, or a constant.
     kinds: Vec<u32>,
     known: HashMap<Box<[u8]>, u32>,
-    /// The rows of each person, where these stay together. Else there are none, and every row is by itself.
+    /// The rows of each person. Empty if rows are not grouped by person.
     persons: Vec<Vec<u32>>,
     people: HashMap<Box<[u8]>, usize>,
 }
 
 impl Rows {
-    /// Adds a row of the kind with this text.
+    /// Adds a row with the partition key `text`.
     pub(super) fn add(&mut self, text: &[u8]) {
         let next = self.known.len() as u32;
         let kind = self.known.get(text).copied().unwrap_or_else(|| {
@@ -31,7 +31,7 @@ impl Rows {
         self.kinds.push(kind);
     }
 
-    /// Says whose the last row is, so that it stays with that person's others. One that is nobody's is by itself.
+    /// Sets the person of the last row. A row without a person forms its own unit.
     pub(super) fn of_person(&mut self, person: Option<&[u8]>) {
         let row = self.kinds.len().saturating_sub(1) as u32;
         let known = person.and_then(|person| self.people.get(person).copied());
@@ -50,24 +50,24 @@ impl Rows {
         self.kinds.len()
     }
 
-    /// Number of kinds.
+    /// Returns the number of distinct partition keys.
     pub(super) fn kinds(&self) -> usize {
         self.known.len()
     }
 
-    /// The kind of a row.
+    /// Returns a row's partition key.
     pub(super) fn kind(&self, row: u32) -> usize {
         self.kinds.get(row as usize).map_or(0, |kind| *kind as usize)
     }
 
-    /// Rows of each kind.
+    /// Returns the number of rows per key.
     pub(super) fn counts(&self) -> Vec<usize> {
         let mut counts = vec![0; self.kinds()];
         self.kinds.iter().for_each(|kind| counts[*kind as usize] += 1);
         counts
     }
 
-    /// The agency that has the name of each kind, if there is one.
+    /// Returns, for each key, the agency of the same name, if any.
     pub(super) fn namesakes(&self, agencies: &[String]) -> Vec<Option<usize>> {
         let known: HashMap<&str, usize> = agencies.iter().map(String::as_str).zip(0..).collect();
         let mut found = vec![None; self.kinds()];
@@ -78,12 +78,12 @@ impl Rows {
         found
     }
 
-    /// In words which agencies got kinds that do not have their name; `to` has the agency of each row.
+    /// Describes the keys that were assigned to an agency of another name. `to` holds each row's agency.
     pub(super) fn elsewhere(&self, to: &[u32], agencies: &[String]) -> Option<String> {
         let namesakes = self.namesakes(agencies);
         let mut others = vec![BTreeSet::new(); agencies.len()];
         for (kind, agency) in self.kinds.iter().zip(to) {
-            // Held-out rows are at none.
+            // Held-out rows belong to no agency.
             if let Some(others) = others.get_mut(*agency as usize)
                 && namesakes[*kind as usize] != Some(*agency as usize)
             {
@@ -122,7 +122,7 @@ impl Rows {
     }
 }
 
-/// A text as the name of an agency, which has neither capitals nor blanks, umlauts or other signs.
+/// Converts a text to a valid agency name, without capitals, spaces, umlauts or special characters.
 pub fn agency_name(text: &str) -> String {
     let name = column_key(text).replace(' ', "-");
     let umlauts = [('ä', "ae"), ('ö', "oe"), ('ü', "ue"), ('ß', "ss")];

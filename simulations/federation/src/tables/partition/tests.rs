@@ -1,4 +1,4 @@
-//! Each way to deal a table out, by what arrives at the agencies.
+//! Tests each partition rule by the rows that the agencies receive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ fn job(agencies: usize) -> JobSpec {
     job
 }
 
-/// A table whose rows go to anybody.
+/// Returns an IID partition of a table.
 fn of(table: PathBuf, test: TestRecords) -> Partition {
     let format = TableFormat::default();
     Partition { table, format, test, by: PartitionRule::Iid, keep_together: None, seed: 1 }
@@ -80,7 +80,7 @@ fn every_record_goes_to_one_place_and_the_seed_says_to_which() {
     }
 }
 
-/// Results are compared with those of earlier runs: the place of each row, `.` being held out.
+/// Results must stay comparable with earlier runs. The expected text gives each row's agency, with `.` for held out.
 #[test]
 fn a_seed_means_the_same_as_ever() {
     for (by, expected) in [
@@ -177,7 +177,7 @@ fn values_of_a_column_stay_together() {
         assert!(each.iter().all(|own| own.len() >= 10 / agencies));
     }
     let error = dealt(500, 11, by()).unwrap_err();
-    assert!(error.contains("has 10 values for 11 agencies: take at most 10"), "{error}");
+    assert!(error.contains("has 10 values for 11 agencies: use at most 10"), "{error}");
 }
 
 #[test]
@@ -205,13 +205,13 @@ fn an_agency_gets_the_value_that_is_its_name() {
     let (offices, told) = dealt(&all).unwrap();
     assert_eq!(offices, ["K\u{f6}ln", "Bad Ems", "kiel", "ESSEN essen", "ulm"]);
     assert!(told.is_empty(), "{told:?}");
-    // Who has no name of theirs gets what is left.
+    // An agency whose name matches no value gets the remaining values.
     let (offices, told) = dealt(&["x", "kiel", "essen", "ulm", "koeln"]).unwrap();
     assert_eq!(offices, ["Bad Ems", "kiel", "ESSEN essen", "ulm", "K\u{f6}ln"]);
     let line = "values of \"office\" that are not the agency's name: x has \"Bad Ems\"";
     assert_eq!(told, [line]);
     let error = dealt(&["x", "z", "kiel", "essen", "ulm", "koeln"]).unwrap_err();
-    assert!(error.contains("has 5 values for 6 agencies: take at most 5"), "{error}");
+    assert!(error.contains("has 5 values for 6 agencies: use at most 5"), "{error}");
 }
 
 #[test]
@@ -232,7 +232,7 @@ fn thousands_of_agencies_are_no_trouble() {
     assert!(sizes(&all).iter().all(|size| (1..=2).contains(size)));
     let error = dealt(1000, 2000, PartitionRule::Iid).unwrap_err();
     assert!(
-        error.contains("800 records to train on for 2000 agencies: take at most 800"),
+        error.contains("800 records to train on for 2000 agencies: use at most 800"),
         "{error}"
     );
 }
@@ -319,7 +319,7 @@ fn mistakes_name_the_field_and_what_it_must_be() {
         ("test_share = 1.0", "partition.test_share: a share between 0 and 1"),
         ("by = \"dirichlet\"", "partition.alpha: between 0.001"),
         ("by = \"dirichlet\"\nalpha = 0.0", "partition.alpha: between 0.001"),
-        ("by = \"column\"", "partition.column: the column to go by"),
+        ("by = \"column\"", "partition.column: specify the column to split by"),
         ("alpha = 1.0", "partition.alpha: only"),
         ("column = \"x\"", "partition.column: needs by"),
         ("by = \"writers\"", "unknown variant `writers`"),

@@ -1,6 +1,6 @@
-//! Rows on their way into many files.
+//! Writes rows to many files without keeping any open.
 //!
-//! No file stays open: rows wait in memory until there are enough of them, and then go to the ends of their files.
+//! Rows are buffered in memory, and appended to their files when the buffer is full.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -12,19 +12,19 @@ use crate::error::{SimulationError, make_folder, write_file};
 use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::{TextTable, add_line, cells};
 
-/// Bytes that may wait.
+/// Buffered bytes at which all tables are flushed.
 const MOST: usize = 64 << 20;
 
 /// Tables with the same columns.
 pub(super) struct TableWriter {
     paths: Vec<PathBuf>,
-    /// What waits for each.
+    /// The buffered rows of each table.
     rows: Vec<Vec<u8>>,
     waiting: usize,
 }
 
 impl TableWriter {
-    /// Writes the header into each file, which may be there from an earlier run.
+    /// Writes the header to each file, replacing any earlier contents.
     pub(super) fn new(paths: Vec<PathBuf>, names: &[String]) -> Result<Self, SimulationError> {
         let mut header = Vec::new();
         add_line(names, &mut header);
@@ -45,7 +45,7 @@ impl TableWriter {
         if self.waiting < MOST { Ok(()) } else { self.write() }
     }
 
-    /// Writes what waits.
+    /// Appends the buffered rows to their files.
     pub(super) fn write(&mut self) -> Result<(), SimulationError> {
         self.waiting = 0;
         let waiting = self.paths.iter().zip(&mut self.rows).filter(|(_, rows)| !rows.is_empty());

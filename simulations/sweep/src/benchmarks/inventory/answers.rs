@@ -1,8 +1,8 @@
-//! What models say about the agencies' descriptions, and how good that is: as it is, and with an agency's own offset, one
-//! number that it adds to a shared model's logits and tells nobody.
+//! Predictions for the agencies' descriptions and their metrics, with and without a private offset that each agency
+//! adds to the shared model's logits.
 //!
-//! Agencies differ in how often what they describe affects rights or safety, from never to mostly. Who trains
-//! alone learns that for nothing; with an offset a shared model knows it too.
+//! The positive rate varies widely between agencies. A model trained at one agency learns that rate for free; the
+//! offset gives a shared model the same information.
 
 use tributary_data::Dataset;
 use tributary_federation::error::SimulationError;
@@ -14,8 +14,7 @@ use tributary_training::{Rows, Trainer};
 
 use crate::experiment::results::{Quality, moments};
 
-/// How strongly an offset is drawn to zero: the precision of a normal prior. It keeps the offset of an agency
-/// with labels of one kind finite.
+/// Precision of the normal prior on an offset. It keeps the offset finite for an agency with only one class.
 const PRIOR: f64 = 0.3;
 
 /// Newton steps, which are more than enough for one number.
@@ -24,7 +23,7 @@ const STEPS: u32 = 50;
 /// Probabilities and labels of an agency's descriptions.
 pub type Answer = (Vec<f32>, Vec<f32>);
 
-/// Measures answers; `able` says about each agency whether it can train by itself.
+/// Computes the metrics of all agencies' predictions. `can_train` marks the agencies with enough data to train alone.
 ///
 /// # Errors
 /// If a figure is not defined: a model that is not finite, or rows of one kind only.
@@ -42,7 +41,7 @@ pub fn quality(answers: &[Answer], able: &[bool]) -> Result<Quality, SimulationE
     Ok(Quality { auc, accuracy, own_auc, own_accuracy })
 }
 
-/// What a model says about each row, and what is true.
+/// Returns a model's probability and the true label for each row.
 pub fn ask(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
@@ -70,7 +69,7 @@ pub fn offset((probabilities, labels): &Answer) -> f64 {
     offset
 }
 
-/// Answers with each agency's offset added to their logits.
+/// Adds each agency's offset to the logits of its predictions.
 pub fn shifted(answers: &[Answer], offsets: &[f64]) -> Vec<Answer> {
     let shifted = |((probabilities, labels), offset): (&Answer, &f64)| {
         let own = probabilities.iter().map(|p| sigmoid(logit(*p) + offset) as f32);
@@ -117,7 +116,7 @@ mod tests {
         assert!((shifted(&[half], &[up])[0].0[0] - 0.8).abs() < 0.01);
         let never = offset(&(vec![0.5; 100], vec![0.0; 100]));
         assert!((-9.0..-2.5).contains(&never), "{never}");
-        // What fits already stays.
+        // Calibrated predictions need no offset.
         assert!(offset(&(vec![0.8; 100], labels)).abs() < 0.01);
     }
 }

@@ -17,22 +17,21 @@ use crate::experiment::plan::TrainingMethod;
 use crate::experiment::results::Run;
 use crate::experiment::runner::Runner;
 
-/// An agency trains by itself if it has at least so many descriptions of either kind.
+/// Minimum descriptions of each class that an agency needs to train alone.
 const LEAST_TO_TRAIN: usize = 5;
 
-/// What all cells share.
+/// The tables and trainer that all cells share.
 pub struct Agencies<'a> {
     runner: &'a Runner<'a>,
     tables: Tables,
     /// Each agency's own held-out rows, in the order of the roster.
     tests: Vec<Dataset>,
-    /// Trains and predicts. It lives as long as all cells, and with it what the frozen part of the base
-    /// makes of each text.
+    /// The trainer, which is shared so that all cells reuse its cached outputs of the frozen base.
     trainer: Mutex<Box<dyn Trainer>>,
 }
 
 impl<'a> Agencies<'a> {
-    /// Reads their tables.
+    /// Loads the agencies' tables.
     pub fn new(
         data: &DataDir,
         job: &JobSpec,
@@ -48,7 +47,7 @@ impl<'a> Agencies<'a> {
         Ok(Self { runner, tables, tests, trainer: Mutex::new(trainer) })
     }
 
-    /// In the place of [`Runner::train`].
+    /// Trains and evaluates a cell, replacing [`Runner::train`].
     pub fn train(
         &self,
         SweepCell { cell, conditions, .. }: &SweepCell,
@@ -83,7 +82,7 @@ impl<'a> Agencies<'a> {
                     let model = passes.train(trainer, job, &[silo], |_, _, _| Ok(()))?;
                     ask(trainer, &model, test)?
                 }
-                // The share of its training descriptions that are positive.
+                // Without a model, predict the agency's positive rate in training.
                 _ => {
                     (vec![yes as f32 / all.max(1) as f32; test.len()], test.labels(&all_rows(test)))
                 }

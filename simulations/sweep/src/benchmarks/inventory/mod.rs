@@ -1,7 +1,8 @@
-//! Fine-tuning across agencies: which uses of AI affect rights or safety, told from their descriptions.
+//! The inventory benchmark, which classifies from their descriptions whether agencies' uses of AI affect rights or
+//! safety.
 //!
-//! A name for the sweep `scenarios/public/inventory.toml`: adapters on a sentence encoder, trained by the agencies, beside
-//! one model of all descriptions and each agency's own. The encoder and its tokenizer are files that the user brings.
+//! It runs the sweep `scenarios/public/inventory.toml`: federated adapters on a sentence encoder, with pooled and
+//! single-agency baselines. The user supplies the encoder and its tokenizer.
 
 mod answers;
 mod measure;
@@ -23,9 +24,9 @@ use crate::experiment::runner::Runner;
 use crate::experiment::{built_in, plot, results};
 use measure::Agencies;
 
-/// Name of the results for programs.
+/// File name of the JSON results.
 pub const JSON: &str = "inventory.json";
-/// Name of the table for people.
+/// File name of the Markdown table.
 pub const TABLE: &str = "inventory.md";
 
 /// Name of the plot.
@@ -33,7 +34,7 @@ const PLOT: &str = "language-inventory.svg";
 /// The folder of the raw file.
 const FOLDER: &str = "federal_ai_inventory";
 
-/// What to do.
+/// The options of `simulate inventory`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
     /// Folder with federal_ai_inventory in it, or that folder itself.
@@ -48,25 +49,25 @@ pub struct Options {
     /// Runs of each kind.
     #[arg(long, value_name = "N", default_value_t = 3)]
     pub seeds: u32,
-    /// One seed, two rounds: only to see that it works.
+    /// Run a smoke test with one seed and two rounds.
     #[arg(long)]
     pub quick: bool,
-    /// Measure on a fifth of the training rows, and leave the held-out ones alone: to choose settings by.
+    /// Evaluate on a fifth of the training rows instead of the test rows, for tuning hyperparameters.
     #[arg(long)]
     pub validation: bool,
 }
 
-/// What the script says about the tables.
+/// The table statistics that the preparation script prints.
 #[derive(Debug, Deserialize)]
 struct Prepared {
     agencies: Vec<String>,
-    /// Rows to train on, and rows that measure.
+    /// Numbers of training and test rows.
     rows: (usize, usize),
-    /// Of them, those that affect rights or safety.
+    /// Numbers of training and test rows that affect rights or safety.
     positive: (usize, usize),
 }
 
-/// Does it. Returns the table of results.
+/// Runs the benchmark, and returns the table of results.
 ///
 /// # Errors
 /// Files that are missing or do not fit, or cells that failed.

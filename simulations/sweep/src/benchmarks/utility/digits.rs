@@ -18,7 +18,7 @@ const SIDE: usize = 28;
 const POOL: usize = 2;
 /// Inputs of an image.
 const INPUTS: usize = (SIDE / POOL) * (SIDE / POOL);
-/// Most bytes that a file may unpack to.
+/// Maximum decompressed size of a file, in bytes.
 const MOST_BYTES: u64 = 64 << 20;
 
 /// Reads the raw files of `dir`.
@@ -75,7 +75,7 @@ fn share_out(writers: &[(u32, u32)]) -> BTreeMap<u32, usize> {
     shared.collect()
 }
 
-/// The bytes of a gzipped idx file of unsigned bytes with so many dimensions.
+/// Reads the data of a gzipped IDX file of unsigned bytes with the given number of dimensions.
 fn idx(path: &Path, dimensions: u8) -> Result<Vec<u8>, SimulationError> {
     let file = std::fs::File::open(path).map_err(SimulationError::io(path))?;
     let mut bytes = Vec::new();

@@ -11,11 +11,11 @@ use super::tables::{Tables, refuse};
 /// The states, in the order of the roster, as the job names them.
 const STATES: [&str; 8] = ["co", "ct", "hi", "ia", "ks", "mo", "nv", "ut"];
 
-/// The columns of a file.
+/// The columns of a raw file.
 const RAW: &str = "AGEP,COW,SCHL,MAR,OCCP,POBP,RELP,WKHP,SEX,RAC1P,PINCP";
-/// Those of a table.
+/// The columns of a prepared table.
 const COLUMNS: &str = "age,worker,school,married,occupation,born,relation,hours,sex,race,income";
-/// Occupation codes are grouped: so many in a row make one group.
+/// Number of consecutive occupation codes in one group.
 const OCCUPATIONS: u32 = 250;
 /// Codes of places of birth up to this one are states of the US.
 const LAST_STATE: u32 = 56;

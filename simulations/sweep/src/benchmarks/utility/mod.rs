@@ -1,7 +1,7 @@
-//! Utility on real data: accuracy against epsilon in every mode, as a command that anyone repeats.
+//! The utility benchmark: a repeatable measurement of accuracy against epsilon on real data, in every privacy mode.
 //!
-//! Prepares tables from public files, runs the sweeps of `scenarios/public` on them, and holds the results against
-//! what was promised.
+//! It prepares tables from public files, runs the sweeps of `scenarios/public`, and checks the results against the
+//! targets.
 
 mod digits;
 mod heart;
@@ -26,9 +26,9 @@ use tributary_federation::tables::data::DataDir;
 use tributary_federation::trainers::TrainerKind;
 use tributary_results::results_folder::Written;
 
-/// Name of the results for programs.
+/// File name of the JSON results.
 pub const JSON: &str = "utility.json";
-/// Name of the table for people.
+/// File name of the Markdown table.
 pub const TABLE: &str = "utility.md";
 
 /// Names of all results.
@@ -53,11 +53,11 @@ pub enum Choice {
     Flights,
     /// Income above 50,000 dollars in eight states.
     Income,
-    /// Those of which the files are there.
+    /// Every problem whose files are present.
     All,
 }
 
-/// What to do.
+/// The options of `simulate utility`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
     /// The problem.
@@ -75,11 +75,10 @@ pub struct Options {
     /// Cells that are trained at once.
     #[arg(long, value_name = "N", default_value = "1")]
     pub jobs: NonZeroUsize,
-    /// One seed, epsilon 1, a tenth of the rounds: only to see that it works.
+    /// Run a smoke test with one seed, epsilon 1 and a tenth of the rounds.
     #[arg(long)]
     pub quick: bool,
-    /// Measure on a fifth of the training records, and leave the held-out ones alone: to choose
-    /// settings by.
+    /// Evaluate on a fifth of the training records instead of the test records, for tuning hyperparameters.
     #[arg(long)]
     pub validation: bool,
     /// Fail unless every target is met.
@@ -92,7 +91,7 @@ pub struct Options {
 struct Document<'a> {
     software_version: &'a str,
     trainer: &'a str,
-    /// Whether it was measured on records that are meant for choosing settings.
+    /// Whether the validation split was used instead of the test records.
     validation: bool,
     quick: bool,
     rows: &'a [Row],
@@ -100,7 +99,7 @@ struct Document<'a> {
     runs: &'a [Run],
 }
 
-/// Makes tables of the raw files in a folder; of a part of them for a quick look.
+/// Builds tables from the raw files in a folder. The flag selects the validation split.
 type Read = fn(&Path, bool) -> Result<Tables, SimulationError>;
 
 /// Where a problem comes from.
@@ -153,8 +152,7 @@ static PROBLEMS: [Problem; 4] = [
     },
 ];
 
-/// Makes the tables of a problem: of the raw files in `raw`, below `root`. For `validation` the held-out records are
-/// left alone.
+/// Builds a problem's tables under `root` from the files in `raw`. With `validation`, the test records are not used.
 ///
 /// # Errors
 /// A file that is missing or not as expected; the message repeats no cell.
@@ -168,7 +166,7 @@ pub fn tables(
     read.map_or(Ok(DataDir::new(raw)), |read| read(raw, validation)?.write(root))
 }
 
-/// Does it. Returns the table of results, and the targets whose rows are there.
+/// Runs the benchmark. Returns the table of results, and the targets that could be evaluated.
 ///
 /// # Errors
 /// Raw files that are missing or damaged, or cells that failed.

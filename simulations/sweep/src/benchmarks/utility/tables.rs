@@ -1,4 +1,4 @@
-//! Tables of agencies on their way to disk: rows to train on and rows that measure.
+//! Collects the agencies' training and test rows, and writes them to disk.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,9 +10,9 @@ use tributary_federation::tables::data::DataDir;
 #[derive(Debug)]
 pub struct Tables {
     header: String,
-    /// To choose settings by, every fifth row to train on measures, and the held-out ones are left alone.
+    /// Whether to evaluate on every fifth training row and discard the test rows, for tuning hyperparameters.
     validation: bool,
-    /// Of each agency: rows to train on, and rows that measure.
+    /// Each agency's name, with its training and evaluation rows.
     silos: Vec<(String, [String; 2])>,
     /// Rows so far that are not held out, by group.
     kept: BTreeMap<u32, usize>,
@@ -30,7 +30,7 @@ impl Tables {
         Self { header, validation, silos: silos.collect(), kept }
     }
 
-    /// Adds a row to an agency. Every fifth of a group is counted by itself.
+    /// Adds a row to an agency. Validation rows are counted separately within each `group`.
     pub fn push(&mut self, silo: usize, group: u32, held_out: bool, row: &str) {
         let kept = self.kept.entry(group).or_default();
         let measures = if self.validation { *kept % 5 == 4 } else { held_out };
@@ -40,10 +40,10 @@ impl Tables {
         }
     }
 
-    /// Writes `<agency>/train.csv`, `<agency>/test.csv` and `test.csv` with all rows that measure.
+    /// Writes `<agency>/train.csv`, `<agency>/test.csv`, and `test.csv` with all evaluation rows.
     ///
     /// # Errors
-    /// From the file system, or if an agency has nothing to train on or nothing that measures.
+    /// From the file system, or if an agency lacks training or evaluation rows.
     pub fn write(&self, root: &Path) -> Result<DataDir, SimulationError> {
         let (dir, mut all) = (DataDir::new(root), self.header.clone());
         for (agency, [train, test]) in &self.silos {
@@ -62,7 +62,7 @@ impl Tables {
     }
 }
 
-/// A raw file that is not as expected; lines count from 1 in the message.
+/// Returns the error for a malformed raw file. The message counts lines from 1.
 pub fn refuse(path: &Path, line: usize, what: &str) -> SimulationError {
     SimulationError::Data(format!("{}: line {} {what}", path.display(), line + 1))
 }

@@ -1,18 +1,18 @@
-//! What the runs are to show, checked against the rows.
+//! Checks the benchmark's results against its utility targets.
 
 use serde::{Deserialize, Serialize};
 use tributary_federation::error::SimulationError;
 
 use crate::experiment::results::{Row, Run};
 
-/// A promise about utility.
+/// A utility target with its measured value.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Target {
-    /// What must hold.
+    /// Description of the target.
     pub text: String,
     /// The number that was reached.
     pub reached: f64,
-    /// The least that is good enough.
+    /// The minimum acceptable value.
     pub least: f64,
 }
 
@@ -39,7 +39,7 @@ struct Rule {
     margin: f64,
 }
 
-/// Every target whose rows are there.
+/// Evaluates every target whose result rows exist.
 pub fn check(rows: &[Row], runs: &[Run]) -> Result<Vec<Target>, SimulationError> {
     let rules = toml::from_str::<Rules>(include_str!("../../../../scenarios/public/targets.toml"));
     let target = |Rule { text, figure, of, above, margin }| {
