@@ -218,7 +218,7 @@ class Simulations(unittest.TestCase):
             self.assertRaises(KeyboardInterrupt, tributary.simulate, many, **options)
         with contextlib.redirect_stderr(io.StringIO()) as told:
             run = tributary.simulate(many, progress=False, **options)
-        self.assertIn("note: going on from round", told.getvalue())
+        self.assertIn("note: resuming from round", told.getvalue())
         model = "model.safetensors"
         self.assertEqual((run.folder / model).read_bytes(), (whole.folder / model).read_bytes())
 
@@ -230,7 +230,7 @@ class Simulations(unittest.TestCase):
         self.assertIn("note: noise hides how far the values of x1, x2 spread", told.getvalue())
 
     def test_mistakes_are_told_in_the_words_of_the_program(self):
-        with self.assertRaisesRegex(tributary.SimulationError, "unknown field `sede`, is `seed` meant?"):
+        with self.assertRaisesRegex(tributary.SimulationError, "unknown field `sede`, did you mean `seed`?"):
             tributary.simulate({**SCENARIO, "sede": 1}, progress=False)
         with self.assertRaisesRegex(tributary.SimulationError, "training.rounds"):
             tributary.simulate(SCENARIO, rounds=0, progress=False)

@@ -83,7 +83,7 @@ class Walk:
         self.ada.reads("1\nstudy of yours waiting", "Latest results of yours")
         self.picture("portal-overview", self.ada, self.ada.part("Latest results of yours"))
         self.ada.follow("Catalogue")
-        self.ada.fill({"Look for": "weather"})
+        self.ada.fill({"Search for": "weather"})
         self.ada.press("Search")
         self.ada.reads("5 agencies, ", "Flights of UA from New York, 2013", "no commercial use")
         self.picture("portal-catalogue", self.ada)
@@ -98,7 +98,7 @@ class Walk:
         self.ada.reads(SCRIPT, "waits for a data steward there")
         self.ada.go(f"/studies/{self.study}")
         self.ada.waits_for("approved by 4 of 5")
-        self.picture("portal-study", self.ada, self.ada.part("What the agencies say"))
+        self.picture("portal-study", self.ada, self.ada.part("Agency decisions"))
 
     def decides(self) -> None:
         """A data steward reads the request, approves both studies and changes a card."""
@@ -136,7 +136,7 @@ class Walk:
         """A question under the study that all agencies have approved by then, and its answer."""
         self.ada.go(f"/studies/{self.study}")
         self.ada.waits_for("approved by 5 of 5")
-        self.ada.press("Ask a question under this study")
+        self.ada.press("Run a query under this study")
         self.ada.fill({"Question": "SELECT hour, AVG(layte) FROM flights GROUP BY hour"})
         self.ada.press("See what it costs")
         self.ada.reads("Not possible: line 1, column 18")
@@ -155,7 +155,7 @@ class Walk:
         assert len(rows) == len(lines) - 1, rows
         assert lines[0].startswith("hour,") and any(line.startswith("17,") for line in lines), lines
         self.ada.press("Ask again, at the full cost")
-        self.ada.follow("Back to the question")
+        self.ada.follow("Back to the query")
         self.ada.follow("Its job")
         self.ada.reads("What it asks")
 
@@ -166,13 +166,13 @@ class Walk:
             self.ada.fill({"Question": sql})
             self.ada.page.get_by_label("None", exact=True).check()
             self.ada.press("See what it costs")
-            self.ada.reads("covers this question")
+            self.ada.reads("covers this query")
             self.ada.press("Use this study")
             self.ada.press("Ask 5 agencies")
             self.ada.waits_for("Download:", reload=False)
             chart = self.ada.page.get_by_role("img")
             assert chart.locator(shape).count() > 0 and chart.locator("text", has_text=words).count() > 0, sql
-            link = self.ada.page.get_by_role("link", name="Picture of").inner_text()
+            link = self.ada.page.get_by_role("link", name="Chart of").inner_text()
             with tempfile.TemporaryDirectory() as folder:
                 picture = self.ada.download(link, pathlib.Path(folder))
                 assert not list(ElementTree.parse(picture).iterfind(".//{*}script")), sql
@@ -208,9 +208,9 @@ class Walk:
         operator.reads("5 of 5\nagencies connected")
         operator.follow("Jobs")
         operator.page.get_by_role("row").filter(has_text=job).get_by_role("link").click()
-        operator.waits_for("at the pace of the last ones")
+        operator.waits_for("at the current pace")
         assert 0 <= float(operator.page.get_by_role("progressbar").get_attribute("value") or 0) < 1
-        operator.reads("This page is read again every 10 seconds", "of every agency's budget")
+        operator.reads("This page reloads every 10 seconds", "of every agency's budget")
         operator.follow("Its model")
         operator.reads("This model does not leave the aggregator")
         operator.follow("Its job")
@@ -261,7 +261,7 @@ class Walk:
         self.ada.reads("These pages are for people with a role")
 
         link = self.aggregator("role", "link", "auditor/eve")
-        for words in ["What runs and waits", "This link was used before"]:
+        for words in ["Running and waiting", "This link was used before"]:
             Person(self.browser, self.inspector, link, "Sign in").reads(words)
         for site in [self.ada.site, self.steward.site]:
             stranger = self.browser.new_context(java_script_enabled=False).new_page()

@@ -189,7 +189,7 @@ class Walk:
         assert namesake.open(self.office.portal + "/ask") == 403
         self.stays_out(self.sign_in("3"), 'Operators have to sign in with "mfa"')
         assert name_in(self.sign_in("3", "mfa")).startswith("operator/local-")
-        self.stays_out(self.sign_in("4"), "none of your groups gives a role")
+        self.stays_out(self.sign_in("4"), "none of your groups grants a role")
         self.stays_out(self.sign_in("5"), "access_denied (not staff)")
 
     def a_command_gets_a_certificate(self) -> None:
@@ -200,14 +200,14 @@ class Walk:
         assert 11 * 3600 < left <= 12 * 3600 and office.jobs("desk")[0], self.until
         ada.open(office.portal + "/connect")
         ada.press("Go on", code=code)
-        ada.reads("No command waits with this code")
+        ada.reads("No command is waiting with this code")
         command, code = office.connect("other")
         # Codes and sessions are not in the process.
         stop(office.service)
         office.serve()
         ada.press("Go on", code=code)
-        ada.press("Turn it away")
-        assert command.wait(SOON) == 1 and "turned away" in office.log("connect")
+        ada.press("Deny")
+        assert command.wait(SOON) == 1 and "denied" in office.log("connect")
         assert not (office.folder / "other").exists()
         succeeded, said = office.call(*office.guide("tributary connect", identity="by-token"))
         assert not succeeded and "holds an identity from a token" in said, said
@@ -226,7 +226,7 @@ class Walk:
         assert name_in(window) == self.name and window.open(office.portal + "/connect") == 403
         token = ["token", "--role", "auditor", "--name", self.name.split("/")[1]]
         for command in [token, ["link", self.name]]:
-            assert "signs in by the organisation" in office.agg("role", *command, succeeds=False)
+            assert "uses single sign-on" in office.agg("role", *command, succeeds=False)
 
     def names_keys_and_groups_change(self) -> None:
         office = self.office
@@ -249,7 +249,7 @@ class Walk:
         office = self.office
         assert "is the same person" in office.agg(*office.guide("tributary aggregator role revoke", self.name))
         assert not office.jobs("desk")[0] and self.auditor.open(office.portal + "/jobs") == 401
-        self.stays_out(self.sign_in("1"), "was taken away")
+        self.stays_out(self.sign_in("1"), "was revoked")
         office.agg(*office.guide("tributary aggregator role admit", self.name))
         eventually("she is let in", lambda: self.sign_in("1").open(office.portal + "/jobs") == 200)
         assert not office.jobs("desk")[0] and self.auditor.open(office.portal + "/jobs") == 401

@@ -1,4 +1,4 @@
-//! An aggregator by its command line. Whatever fails is a failing test.
+//! Drives an aggregator through its command line. Any failure fails the test.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -25,12 +25,12 @@ impl Aggregator {
         Self { daemon, process: None }
     }
 
-    /// Where it listens.
+    /// Returns the listening address.
     pub fn address(&self) -> std::net::SocketAddr {
         self.daemon.address()
     }
 
-    /// The address as nodes are told it.
+    /// Returns the URL to which nodes connect.
     pub fn url(&self) -> String {
         self.daemon.url()
     }
@@ -62,12 +62,12 @@ impl Aggregator {
         self.try_submit(&job.to_toml()).last_line()
     }
 
-    /// What `aggregator job status --json` says.
+    /// Returns the output of `aggregator job status --json`.
     pub fn status(&self, job: &str) -> Value {
         self.daemon.status(job).unwrap()
     }
 
-    /// Waits until a job's status is as wanted.
+    /// Waits until a job's status satisfies `wanted`.
     pub fn wait_until(
         &self,
         job: &str,
@@ -81,7 +81,7 @@ impl Aggregator {
         })
     }
 
-    /// Waits until a job has so many certified rounds.
+    /// Waits until a job has `round` certified rounds.
     pub fn wait_for_round(&self, job: &str, round: u64) {
         let status = self.wait_until(job, &format!("at round {round}"), SOON, |s| {
             s["round"].as_u64() >= Some(round) || over(s)
@@ -89,11 +89,12 @@ impl Aggregator {
         assert_eq!(status["state"], "training", "over too early: {status}");
     }
 
-    /// Waits until a job is over.
+    /// Waits until a job has completed or failed.
     pub fn wait_until_over(&self, job: &str) -> Value {
         let start = Instant::now();
         self.wait_until(job, "over", crate::JOB, |status| {
-            // Each look is a process, which takes the processor from the job: the longer it runs, the rarer they are.
+            // Each poll starts a process that competes with the job for the processor, so the interval grows over
+            // time.
             if !over(status) {
                 std::thread::sleep((start.elapsed() / 8).min(Duration::from_millis(300)));
             }
@@ -115,8 +116,8 @@ impl Aggregator {
         status["reason"].as_str().expect("a reason").to_owned()
     }
 
-    /// Sees a job go on for a few rounds, and cancels it: all that it was to live through has happened. On a fast
-    /// machine it may be done by then.
+    /// Checks that a job advances by a few rounds, then cancels it to save time. On a fast machine it may already have
+    /// completed.
     pub fn cut_short(&self, job: &str) {
         let round = self.status(job)["round"].as_u64().unwrap_or(0);
         let further = |s: &Value| s["round"].as_u64() >= Some(round + 3) || over(s);
@@ -124,7 +125,7 @@ impl Aggregator {
         assert_ne!(status["state"], "failed", "{status}");
         let cancelled = self.call(&["job", "cancel", job]);
         if cancelled.code != Some(0) {
-            cancelled.refused(&["is over already (done)"]);
+            cancelled.refused(&["has already ended (done)"]);
         }
         self.wait_until_over(job);
     }

@@ -1,4 +1,4 @@
-//! Where the programs are; builds one that is missing or older than its sources.
+//! Locates the programs, and rebuilds any that is missing or older than its sources.
 //!
 //! A test of the real binaries must never pass because of an old one. Cargo's dep-info beside a
 //! binary names every source file of the workspace that went into it.
@@ -9,8 +9,8 @@ use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
-/// A folder with programs to test instead of those of this build, for example of a release. They
-/// are taken as they are.
+/// Environment variable that names a folder of programs to test instead of this build's, such as a release. They are
+/// never rebuilt.
 pub const OVERRIDE: &str = "TRIBUTARY_TEST_BINARIES";
 
 /// A program of the workspace.
@@ -22,7 +22,7 @@ pub enum Program {
     AgencyNode,
     /// The researchers' tool.
     Simulate,
-    /// The commands of the three under one name.
+    /// The combined command, which includes the other three programs.
     Tributary,
     /// `cargo xtask`.
     Xtask,
@@ -50,7 +50,7 @@ pub fn path(program: Program) -> PathBuf {
         return Path::new(&folder).join(program.name());
     }
     static CHECKED: Mutex<BTreeMap<Program, PathBuf>> = Mutex::new(BTreeMap::new());
-    // A panic of another test says nothing about the map.
+    // A panic in another test leaves the map valid.
     let mut checked = CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
     checked.entry(program).or_insert_with(|| up_to_date(program)).clone()
 }
@@ -89,8 +89,8 @@ fn up_to_date(program: Program) -> PathBuf {
 fn build(program: Program, folder: &Path) {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    // With a small test, as in the build that this test is from: tests' own dependencies have a say in
-    // features, and with other features hundreds of crates would be built a second time.
+    // Include a small test, because dev-dependencies affect feature unification, and different features would rebuild
+    // hundreds of crates.
     let also = ["--workspace", "--exclude", "tributary-torch", "--test", "fuzz_smoke"];
     command
         .current_dir(crate::root())

@@ -1,4 +1,4 @@
-//! Running a command to its end, and what it said.
+//! Runs a command to completion and captures its output.
 
 use std::process::Command;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub fn call(command: &mut Command) -> Outcome {
     call_within(command, SOON)
 }
 
-/// As [`call`], with a time of one's own.
+/// Like [`call`], with a custom timeout.
 ///
 /// # Panics
 /// If it cannot start, or does not end by itself in time.
@@ -52,14 +52,14 @@ impl Outcome {
     /// The last line of the standard output of a command that succeeded.
     ///
     /// # Panics
-    /// If it did not, or said nothing.
+    /// If it did not, or printed nothing.
     pub fn last_line(self) -> String {
         let stdout = self.ok();
         stdout.lines().last().expect("it prints something").trim().to_owned()
     }
 
-    /// Checks that the command refused: an exit code that is an error but no crash, and a message
-    /// that holds each of these words (who, what, what to do). Returns the message.
+    /// Asserts that the command failed without crashing and that its error contains all of `words`. Returns the error
+    /// message.
     ///
     /// # Panics
     /// If it did not.
@@ -77,7 +77,7 @@ impl Outcome {
     }
 }
 
-/// Checks that a message holds each of these words.
+/// Asserts that a message contains all of `words`.
 ///
 /// # Panics
 /// If one is missing.

@@ -1,4 +1,4 @@
-//! The daemons of the harness, whose every trouble is a failing test: what both have in common.
+//! Behaviour shared by the harness's aggregator and node. Any failure fails the test.
 
 use std::ops::Deref;
 use std::path::Path;
@@ -17,12 +17,12 @@ pub struct Tested<D> {
 }
 
 impl<D: Deref<Target = Daemon>> Tested<D> {
-    /// Its data directory.
+    /// Returns the daemon's data directory.
     pub fn dir(&self) -> &Path {
         self.daemon.dir()
     }
 
-    /// A command on its data directory.
+    /// Builds a command for the daemon's data directory.
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = self.daemon.command(args);
         command.env("RUST_LOG", "info").env("NO_COLOR", "1");
@@ -34,7 +34,7 @@ impl<D: Deref<Target = Daemon>> Tested<D> {
         call(&mut self.command(args))
     }
 
-    /// Starts it with variables in its environment.
+    /// Starts the daemon with additional environment variables.
     pub(crate) fn start(&mut self, variables: &[(&str, &str)]) -> &mut Process {
         let mut command = self.command(&["serve"]);
         command.envs(variables.iter().copied());
@@ -50,17 +50,17 @@ impl<D: Deref<Target = Daemon>> Tested<D> {
         self.process.take().expect("the daemon was started")
     }
 
-    /// SIGKILL.
+    /// Kills the daemon with SIGKILL.
     pub fn kill(&mut self) {
         self.take().0.kill().unwrap();
     }
 
-    /// SIGTERM; returns the exit code.
+    /// Sends SIGTERM and returns the exit code.
     pub fn terminate(&mut self) -> Option<i32> {
         self.take().terminate(SOON)
     }
 
-    /// Waits until it has ended by itself; returns exit code and log.
+    /// Waits for the daemon to exit, and returns its exit code and log.
     pub fn wait_for_end(&mut self) -> (Option<i32>, String) {
         let mut process = self.take().0;
         (process.wait(SOON).unwrap().code(), process.log())

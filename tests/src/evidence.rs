@@ -1,7 +1,6 @@
-//! What a job leaves behind, checked the way an auditor would: with the manifest and nothing else.
+//! Verifies a job's evidence as an auditor would, trusting only the manifest.
 //!
-//! It believes neither the aggregator nor the nodes: signatures are checked against the keys in the
-//! manifest, and every state is computed again from the published sums.
+//! Signatures are checked against the manifest's keys, and every state is recomputed from the published sums.
 
 use std::fs;
 use std::path::Path;
@@ -14,16 +13,16 @@ use tributary_job::{Job, ModelState, Origin, Summands};
 use tributary_ledger::{Entry, verify_lines};
 use tributary_secagg::{ResultQc, VectorKind, vector_root};
 
-/// The evidence of one job, found whole.
+/// The verified evidence of one job.
 #[derive(Debug)]
 pub struct Evidence {
     /// The job.
     pub job: Job,
-    /// Every entry of the record.
+    /// Every entry of the job log.
     pub entries: Vec<Entry>,
     /// The certified rounds in order.
     pub rounds: Vec<RoundEntry>,
-    /// What the record says about single agencies.
+    /// The job log's entries about individual agencies.
     pub agencies: Vec<AgencyEntry>,
     /// The state before the first round.
     pub first: ModelState,
@@ -35,7 +34,7 @@ impl Evidence {
     /// Reads and checks an export.
     ///
     /// # Panics
-    /// If anything in it does not hold.
+    /// If any check fails.
     pub fn read(folder: &Path) -> Self {
         let text = fs::read_to_string(folder.join("manifest.json")).expect("a manifest");
         let job = Job::from_canonical(&text).expect("a canonical manifest with a plan");
@@ -51,10 +50,10 @@ impl Evidence {
         Self { job, entries, rounds, agencies, first, state }
     }
 
-    /// The record's last word: whether the job was complete, and why not.
+    /// Returns the job log's end entry, which states whether the job completed and, if not, why.
     ///
     /// # Panics
-    /// If the record does not end with one.
+    /// If the log has no end entry.
     pub fn end(&self) -> &Value {
         let last = self.entries.last().expect("a record is never empty");
         assert_eq!(last.kind, KIND_END, "the record has no end: {last:?}");
@@ -66,7 +65,7 @@ impl Evidence {
         round.survivors.iter().any(|s| s == agency)
     }
 
-    /// Rounds without an agency: number, and whether it had been asked.
+    /// Returns the number of each round that lacks this agency, and whether the agency was invited.
     pub fn rounds_without(&self, agency: &str) -> Vec<(u32, bool)> {
         let without = self.rounds.iter().filter(|r| !self.survived(agency, r));
         let aborts: Vec<AbortEntry> = bodies(&self.entries, KIND_ABORT);
@@ -83,7 +82,7 @@ fn bodies<B: serde::de::DeserializeOwned>(entries: &[Entry], kind: &str) -> Vec<
     wanted.map(|e| serde_json::from_value(e.body.clone()).expect("a known body")).collect()
 }
 
-/// What the job begins with: by its seed, or the certified model of the job that its manifest names.
+/// Returns the initial state, from the job's seed or from the certified model of the job that it continues.
 fn first_state(folder: &Path, job: &Job) -> ModelState {
     let start = job.manifest().start.is_some().then(|| {
         let [other, state, certificate] = ["manifest.json", "state.bin", "certificate.bin"]

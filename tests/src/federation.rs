@@ -1,4 +1,4 @@
-//! One aggregator and its nodes, from nothing to running.
+//! Sets up and starts an aggregator and its nodes.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,7 @@ use tributary_launcher::least_survivors;
 use crate::table::table;
 use crate::{Aggregator, Evidence, Job, Node};
 
-/// Records of each agency.
+/// Number of records per agency.
 pub const RECORDS: usize = 300;
 
 /// A federation of real processes. Dropping it kills them; if a test has failed, the ends of all
@@ -49,13 +49,13 @@ impl Federation {
         aggregator.serve();
         let nodes = agencies.iter().map(|agency| Node::new(agency, root.path())).collect();
         let federation = Self { aggregator, nodes, root };
-        // Each node is on its own: side by side they are set up sooner.
+        // The nodes are independent, so they are set up in parallel.
         std::thread::scope(|scope| {
             for (seed, node) in federation.nodes.iter().enumerate() {
                 let aggregator = &federation.aggregator;
                 scope.spawn(move || {
                     node.enrol(aggregator);
-                    // A policy must not allow fewer than three.
+                    // A policy must require at least three survivors.
                     node.write_policy(&["toy"], least_survivors(agencies.len()).max(3));
                     node.add_dataset("toy", &table(seed as u64, RECORDS), &[]);
                 });

@@ -1,10 +1,10 @@
-//! A federation of real processes for tests: the binaries that operators run, on free loopback
-//! ports, with small made-up tables. It needs no download and no libtorch.
+//! Test harness that runs a federation of the real programs on free loopback ports, with small synthetic tables. It
+//! needs no download and no libtorch.
 //!
-//! `tributary-launcher` knows how to start and stop them; here its errors become failing tests, and the evidence that
-//! they export is checked. It must not reach into their state: what a test sees is what an operator or an auditor sees.
+//! `tributary-launcher` starts and stops the processes. This crate turns its errors into test failures and verifies
+//! exported evidence. It must not read the daemons' internal state: a test sees only what an operator or auditor sees.
 
-// A failure in here is a failing test: it should say so at once and where.
+// A failure here is a test failure, so it should panic where it occurs.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 pub mod aggregator;
@@ -31,10 +31,10 @@ pub use node::Node;
 pub use process::{Process, memory, processor_time};
 pub use tributary_launcher::{Job, table};
 
-/// How long anything may take that should happen at once, on a machine that is busy with others.
+/// Timeout for operations that should be immediate, with a margin for a busy machine.
 pub const SOON: Duration = Duration::from_secs(60);
 
-/// How long a whole job may take.
+/// Timeout for a whole job.
 pub const JOB: Duration = Duration::from_secs(240);
 
 /// The repository's root folder.
@@ -43,10 +43,10 @@ pub fn root() -> PathBuf {
     crate_folder.parent().expect("the crate lies in the repository").to_owned()
 }
 
-/// What `look` finds, once it does; until then it returns how things stand.
+/// Polls until the closure returns `Ok`, and returns that value. An `Err` describes the current state.
 ///
 /// # Panics
-/// If it finds nothing in time.
+/// On timeout.
 #[track_caller]
 pub fn eventually<T, E: std::fmt::Display>(
     what: &str,

@@ -1,8 +1,7 @@
-//! A TCP relay between a node and the aggregator that behaves like a bad network: slow, late, cut in
-//! the middle of a frame, or silent while both ends believe that the connection stands. It can also
-//! be an HTTP proxy that wants a `CONNECT` first.
+//! A TCP relay between a node and the aggregator that simulates a bad network: low bandwidth, latency, disconnection in
+//! mid-frame, or a silent stall. It can also act as an HTTP `CONNECT` proxy.
 //!
-//! It sees TLS and understands nothing of it.
+//! It forwards TLS traffic as opaque bytes.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -10,11 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
-/// Bytes that are passed on at a time.
+/// Maximum number of bytes forwarded at a time.
 const PIECE: usize = 8 * 1024;
-/// Pieces on their way in one direction.
+/// Maximum number of chunks in flight in each direction.
 const IN_FLIGHT: usize = 16;
-/// How often a silent line is looked at again.
+/// Polling interval while the relay is stalled.
 const NAP: Duration = Duration::from_millis(10);
 
 /// The relay. Dropping it cuts every connection.
@@ -31,18 +30,17 @@ struct State {
     rate: AtomicU64,
     silent: AtomicBool,
     closed: AtomicBool,
-    /// Bytes towards the aggregator until every connection is cut; negative numbers do not exist, so
-    /// the largest stands for never.
+    /// Bytes that may still pass towards the aggregator before all connections are cut. `u64::MAX` means no limit.
     fuse: AtomicU64,
     up: AtomicU64,
     connections: AtomicU32,
     open: Mutex<Vec<TcpStream>>,
-    /// What a `CONNECT` must bring: nothing is asked for if it is none.
+    /// Requirements for `CONNECT` requests, or `None` for a plain relay.
     proxy: Option<ProxyRule>,
     asked: Mutex<Vec<String>>,
 }
 
-/// What an HTTP proxy lets through.
+/// The requirements of the mock HTTP proxy.
 #[derive(Debug, Clone)]
 pub struct ProxyRule {
     /// Value of `Proxy-Authorization`, if one is wanted.
@@ -50,7 +48,7 @@ pub struct ProxyRule {
 }
 
 impl LossyLine {
-    /// A perfect line to `to`, for now.
+    /// Starts a relay to `to`, initially without faults.
     ///
     /// # Panics
     /// If there is no port for it.
@@ -58,7 +56,7 @@ impl LossyLine {
         Self::start(to, None)
     }
 
-    /// An HTTP proxy that lets through what the rule says, to whatever address.
+    /// Starts an HTTP proxy that tunnels every request that satisfies `rule`.
     ///
     /// # Panics
     /// If there is no port for it.
@@ -84,32 +82,32 @@ impl LossyLine {
         Self { address, state }
     }
 
-    /// Where a node connects to.
+    /// Returns the relay's listening address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The same as nodes are told an aggregator's address.
+    /// Returns the relay's address as an aggregator URL.
     pub fn url(&self) -> String {
         format!("https://{}", self.address)
     }
 
-    /// Every piece comes so much later, in each direction; it holds up none behind it.
+    /// Adds latency to every chunk in both directions, without blocking the following chunks.
     pub fn delay(&self, delay: Duration) {
         self.state.delay_millis.store(delay.as_millis() as u64, Ordering::Relaxed);
     }
 
-    /// So many bytes a second pass in each direction.
+    /// Limits the bandwidth in each direction.
     pub fn limit(&self, bytes_per_second: u64) {
         self.state.rate.store(bytes_per_second, Ordering::Relaxed);
     }
 
-    /// Nothing passes any more, and nobody is told; or it passes again.
+    /// Stalls or resumes all traffic without closing the connections.
     pub fn silence(&self, silent: bool) {
         self.state.silent.store(silent, Ordering::Relaxed);
     }
 
-    /// Cuts every connection after so many bytes more towards the aggregator.
+    /// Cuts every connection after `bytes` more bytes towards the aggregator.
     pub fn cut_after(&self, bytes: u64) {
         self.state.fuse.store(bytes, Ordering::SeqCst);
     }
@@ -192,7 +190,7 @@ impl State {
         });
     }
 
-    /// Hands each piece on when it is due.
+    /// Forwards each chunk when its delay has elapsed.
     fn deliver(&self, line: mpsc::Receiver<(Instant, Vec<u8>)>, mut to: TcpStream, upwards: bool) {
         for (due, piece) in line {
             std::thread::sleep(due.saturating_duration_since(Instant::now()));
@@ -212,7 +210,7 @@ impl State {
                     let left = fuse.saturating_sub(length as u64);
                     self.fuse.store(left, Ordering::SeqCst);
                     if left == 0 {
-                        // In the middle of whatever it is.
+                        // Cut at the exact byte, regardless of frame boundaries.
                         data = &data[..(fuse as usize).min(length)];
                         let _ = to.write_all(data);
                         self.fuse.store(u64::MAX, Ordering::SeqCst);
@@ -228,7 +226,7 @@ impl State {
         let _ = to.shutdown(Shutdown::Both);
     }
 
-    /// Reads a `CONNECT`; says where to, if it is let through.
+    /// Reads a `CONNECT` request and returns its destination if it is authorised.
     fn admit(&self, stream: &mut TcpStream, rule: &ProxyRule) -> Option<SocketAddr> {
         let mut head = Vec::new();
         let mut byte = [0];

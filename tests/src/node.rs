@@ -1,4 +1,4 @@
-//! An agency's node by its command line. Whatever fails is a failing test.
+//! Drives a node through its command line. Any failure fails the test.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ impl Node {
         Self { daemon: tributary_launcher::Node::new(agency, program, root, root), process: None }
     }
 
-    /// Its agency.
+    /// Returns the name of the node's agency.
     pub fn agency(&self) -> &str {
         self.daemon.agency()
     }
@@ -42,9 +42,8 @@ impl Node {
         self.daemon.hurry().unwrap();
     }
 
-    /// Writes the sample policy, fitted to these datasets and this floor of survivors, without a bound
-    /// for a year. It asks nobody and believes the aggregator which keys the others have; see
-    /// [`Node::ask_for_approval`] and [`Node::pin`].
+    /// Writes the sample policy for these datasets and this minimum number of survivors, with no yearly limit. It
+    /// requires no approval and trusts the aggregator's roster; see [`Node::ask_for_approval`] and [`Node::pin`].
     pub fn write_policy(&self, datasets: &[&str], min_survivors: usize) {
         self.daemon.allow(datasets, min_survivors).unwrap();
     }
@@ -58,7 +57,7 @@ impl Node {
         key
     }
 
-    /// Believes its own list of keys alone, and fills it from a file.
+    /// Switches to a pinned roster and imports its keys from a file.
     pub fn pin(&self, peers: &Path) {
         self.edit("policy.toml", |t| t.replace("roster = \"aggregator\"", "roster = \"pinned\""));
         self.call(&["peers", "import", peers.to_str().expect("a path in UTF-8")]).ok();
@@ -75,7 +74,7 @@ impl Node {
         })
     }
 
-    /// The entries of its audit record, after `audit verify` has found it whole.
+    /// Runs `audit verify` and returns the entries of the audit log.
     pub fn audit(&self) -> Vec<Entry> {
         self.call(&["audit", "verify"]).ok();
         entries(&self.call(&["audit", "export"]).ok())
@@ -112,7 +111,7 @@ impl Node {
         self.start(variables);
     }
 
-    /// Runs the daemon where it must end by itself, with an error.
+    /// Runs the daemon when it is expected to exit with an error.
     pub fn try_serve(&self) -> Outcome {
         call(&mut self.serve_command())
     }
@@ -127,8 +126,8 @@ impl Node {
         self.daemon.budget(dataset).unwrap()
     }
 
-    /// As [`Node::budget`], once nothing is held back any more: a node hears of a job's end a moment
-    /// after the aggregator has written it down.
+    /// Like [`Node::budget`], but waits until no reservation remains. A node learns of a job's end shortly after the
+    /// aggregator records it.
     pub fn settled_budget(&self, dataset: &str) -> Value {
         eventually(&format!("{} holds nothing back", self.agency()), SOON, || {
             let budget = self.budget(dataset);
@@ -136,12 +135,12 @@ impl Node {
         })
     }
 
-    /// The entries of its budget book, after `budget verify` has found it whole.
+    /// Runs `budget verify` and returns the entries of the budget ledger.
     pub fn book(&self) -> Vec<Entry> {
         entries(&self.daemon.book().unwrap())
     }
 
-    /// Job, round and attempt of every charge in its book, in order.
+    /// Job, round and attempt of every charge in the budget ledger, in order.
     pub fn charges(&self) -> Vec<(String, u64, u64)> {
         let charge = |entry: &Entry| {
             let charge = entry.body.get("charge")?;

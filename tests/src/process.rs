@@ -1,4 +1,4 @@
-//! A process of the harness, whose every trouble is a failing test.
+//! A process of the test harness. Any failure fails the test.
 
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-/// A running daemon. It is gone when dropped.
+/// A running daemon, which is killed when dropped.
 #[derive(Debug)]
 pub struct Process(pub(crate) tributary_launcher::Process);
 
@@ -31,14 +31,14 @@ impl Process {
         Self(tributary_launcher::Process::spawn(name, command, log).unwrap())
     }
 
-    /// Waits for words in its log.
+    /// Waits until the log contains `words`.
     #[track_caller]
     pub fn wait_for_log(&mut self, words: &str, within: Duration) {
         let what = format!("say {words:?}");
         self.0.wait_until(&what, within, |process| process.log().contains(words)).unwrap();
     }
 
-    /// Waits for words in its log after the first `heard` bytes, which [`Self::heard`] has counted.
+    /// Waits until the log contains `words` after a byte offset from [`Self::heard`].
     #[track_caller]
     pub fn wait_for_more_log(&mut self, heard: usize, words: &str, within: Duration) {
         let what = format!("say {words:?} once more");
@@ -46,31 +46,31 @@ impl Process {
         self.0.wait_until(&what, within, |process| says(&process.log())).unwrap();
     }
 
-    /// How much it has written to its log up to here, in bytes.
+    /// Returns the current length of the log in bytes.
     pub fn heard(&self) -> usize {
         self.0.log().len()
     }
 
-    /// SIGTERM; returns the exit code, 0 if it ended in order.
+    /// Sends SIGTERM and returns the exit code, which is 0 after a clean shutdown.
     pub fn terminate(mut self, within: Duration) -> Option<i32> {
-        // One that has ended by itself has a code, too.
+        // A process that has already exited still has an exit code.
         let _ = self.0.signal(Signal::SIGTERM);
         self.0.wait(within).unwrap().code()
     }
 
-    /// SIGSTOP: it keeps its connections and does nothing any more.
+    /// Suspends the process with SIGSTOP. Its connections stay open.
     pub fn freeze(&mut self) {
         self.0.signal(Signal::SIGSTOP).unwrap();
     }
 
-    /// Memory that it has resident, KiB.
+    /// Returns the resident memory in KiB.
     pub fn resident_kib(&self) -> u64 {
         memory(&self.id().to_string(), "VmRSS:").expect("what Linux says about a process") / 1024
     }
 }
 
-/// What Linux says about the memory of a process (its number, or `self`), bytes: `VmRSS:` is resident, `VmHWM:` was
-/// so at most.
+/// Reads a memory figure of a process (a PID or `self`) from `/proc`, in bytes: `VmRSS:` is resident memory and
+/// `VmHWM:` its peak.
 pub fn memory(process: &str, what: &str) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(what))?;

@@ -1,14 +1,14 @@
-//! A Python with libraries by other authors, as oracles: in a virtual environment that is kept.
+//! Provides third-party Python libraries as test oracles, in cached virtual environments.
 //!
-//! Needs `python3`, and once the network. Without them a test says so and passes, unless
+//! This needs `python3`, and the network on first use. Without them a test is skipped with a message, unless
 //! `TRIBUTARY_REQUIRE_PYTHON=1` is set.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A Python that can import `module`, which the packages of `requirements` (a file below
-/// `tests/python/requirements`) bring; `None` if there is none and none is required. `temporary` is kept.
+/// Returns a Python interpreter that can import `module`, or `None` if there is none. If necessary, installs
+/// `requirements` (a file in `tests/python/requirements`) into an environment that is cached in `temporary`.
 ///
 /// # Panics
 /// If there is none and one is required.
@@ -29,17 +29,17 @@ pub fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("python")
 }
 
-/// Makes a virtual environment; returns `pip install` for it, which lacks what to install.
+/// Creates a virtual environment and returns its `pip install` command, to which the caller adds the packages.
 ///
 /// # Errors
-/// What `python3` says.
+/// If `python3` fails.
 pub fn environment(home: &Path) -> Result<Command, String> {
     let pip = |python: &Path| {
         let mut pip = Command::new(python);
         pip.args(["-m", "pip", "--disable-pip-version-check"]);
         pip
     };
-    // A pip of its own takes seconds to unpack. From 22.3 on that of the system installs elsewhere.
+    // Unpacking a separate pip takes seconds. Since 22.3, the system's pip can install into another environment.
     let (system, own) = (Path::new("python3"), interpreter(home));
     let help = pip(system).arg("--help").output().map_err(|error| format!("python3: {error}"))?;
     let is_lent = String::from_utf8_lossy(&help.stdout).contains("--python ");
@@ -65,7 +65,7 @@ fn find(module: &str, requirements: &str, temporary: &Path) -> Result<PathBuf, S
         return Ok(system);
     }
     fs::create_dir_all(temporary).map_err(|error| error.to_string())?;
-    // Several test programs may come here at once.
+    // Several test programs may run this concurrently.
     let lock = File::create(temporary.join(format!("{requirements}.lock")));
     let lock = lock.map_err(|e| e.to_string())?;
     lock.lock().map_err(|error| error.to_string())?;

@@ -1,5 +1,5 @@
-//! A session with an aggregator by somebody who holds a valid certificate and keeps no rules: it
-//! sends what a real node never would.
+//! A raw session with an aggregator. It has a valid certificate, and lets tests send frames that a real node never
+//! would.
 
 use std::path::Path;
 use std::time::Duration;
@@ -22,14 +22,14 @@ pub struct RawSession {
     incoming: Streaming<ServerFrame>,
 }
 
-/// What comes from the aggregator.
+/// The result of waiting for a frame from the aggregator.
 #[derive(Debug)]
 pub enum Received {
     /// A frame.
     Frame(ToNode),
-    /// The session is over: the aggregator's words, empty if it just ended.
+    /// The session ended, with the aggregator's error message if there was one.
     Ended(String),
-    /// Nothing within the time.
+    /// The wait timed out.
     Nothing,
 }
 
@@ -50,7 +50,7 @@ pub fn hello(protocol_version: u32) -> Hello {
         training_jobs: 1,
         other_jobs: Vec::new(),
         withdrawals: Vec::new(),
-        // Longer than any that the aggregator has heard of: none of it is missing here.
+        // Longer than any ledger that the aggregator has seen, so it does not count as rolled back.
         book: Some(BookMark { entries: 1_000_000, mark: [1; 32] }),
     }
 }
@@ -92,7 +92,7 @@ impl RawSession {
         self.runtime.block_on(self.frames.send(frame.into())).is_ok()
     }
 
-    /// The next thing that comes.
+    /// Waits for the next frame or the end of the session.
     ///
     /// # Panics
     /// If a frame breaks the format.
@@ -100,7 +100,7 @@ impl RawSession {
         self.receive_within(SOON)
     }
 
-    /// As [`RawSession::receive`], with a time of one's own.
+    /// Like [`RawSession::receive`], with a custom timeout.
     ///
     /// # Panics
     /// If a frame breaks the format.
@@ -119,7 +119,7 @@ impl RawSession {
     /// Takes frames until the session is over; returns why the aggregator ended it.
     ///
     /// # Panics
-    /// If it does not end, or without a word.
+    /// If it does not end, or ends without a reason.
     pub fn until_refused(&mut self) -> Refused {
         let mut refused = None;
         loop {

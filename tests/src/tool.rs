@@ -1,9 +1,9 @@
-//! Programs by others that only some machines have. Without one a test says so and passes.
+//! Locates optional third-party programs. If one is missing, its test is skipped with a message.
 
 use std::env;
 use std::path::PathBuf;
 
-/// A program on the `PATH`; in the long run of the tests also one that `cargo xtask test --all` has brought.
+/// Finds a program on the `PATH` or, in a full test run, among those that `cargo xtask test --all` has installed.
 pub fn find(name: &str) -> Option<PathBuf> {
     search(name, env::var_os("TRIBUTARY_ALL").is_some())
 }

@@ -1,4 +1,4 @@
-//! All integration tests of this crate as one program: each program more is linked by itself.
+//! All integration tests of this crate. They form one test program to save link time.
 
 mod architecture;
 mod clients;

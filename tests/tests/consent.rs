@@ -1,5 +1,5 @@
-//! Consent with the real programs: a job waits for a data steward, an invented agency finds no place, and
-//! every node's own record says what happened.
+//! Tests of consent with the real programs: a job waits for a data steward, a roster with an unknown agency is refused,
+//! and each node's audit log records the events.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -13,7 +13,7 @@ use tributary_tests::{Federation, Node, SOON, eventually};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
-/// What every agency tells the others, in one file.
+/// Writes the key fingerprints of all agencies into one file.
 fn fingerprints(federation: &Federation) -> PathBuf {
     let lines: Vec<_> =
         federation.nodes.iter().map(|n| n.call(&["peers", "fingerprint"]).ok()).collect();
@@ -44,11 +44,11 @@ fn a_job_waits_for_a_steward_runs_when_approved_and_the_record_says_so() {
     let page = south.call(&["requests", "show", &hash[..12]]).ok();
     let words = [
         "Learn a made-up rule",
-        "x1 (a number, cut to -2 to 2)",
+        "x1 (a number, clamped to -2 to 2)",
         "rows now                    300",
         "the aggregator and every other agency",
         "its key is pinned",
-        "nobody has decided about it yet",
+        "no decision has been made yet",
     ];
     expect_words("study show", &page, &words);
     let page: Value =
@@ -56,7 +56,7 @@ fn a_job_waits_for_a_steward_runs_when_approved_and_the_record_says_so() {
     assert_eq!(page["privacy"]["epsilon"].as_array().map(Vec::len), Some(4));
     expect_words("status", &south.call(&["status"]).ok(), &["waiting for a data steward: toy"]);
 
-    // A key that nobody registered approves nothing, and neither does too long a span.
+    // Approval fails with an unregistered key, or with too long a validity period.
     let stranger = federation.root().join("stranger");
     let stranger = stranger.to_str().unwrap();
     let south = federation.node("south");
@@ -69,7 +69,7 @@ fn a_job_waits_for_a_steward_runs_when_approved_and_the_record_says_so() {
     approve(south, &key, "91d").refused(&["90 days"]);
     assert_eq!(federation.aggregator.status(&job)["state"], "training", "it still waits");
 
-    // Approved beside the running daemon, it is accepted in the same session.
+    // An approval made while the daemon runs takes effect in the same session.
     approve(federation.node("south"), &key, "1d").ok();
     federation.aggregator.wait_until_done(&job);
     let evidence = federation.evidence(&job);
@@ -86,7 +86,7 @@ fn a_job_waits_for_a_steward_runs_when_approved_and_the_record_says_so() {
     check_tampering(&federation);
 }
 
-/// A request does not stay open because its job ended while the node was away.
+/// Checks that a request is closed if its job ended while the node was offline.
 fn check_end_while_away(federation: &mut Federation) {
     let job = federation.aggregator.submit(&federation.job(1));
     let south = federation.node("south");
@@ -102,7 +102,7 @@ fn check_end_while_away(federation: &mut Federation) {
     });
 }
 
-/// The record tells the whole story and holds no cell and no key.
+/// Checks that the audit log is complete and contains no data values or keys.
 fn check_record(node: &Node, hash: &str, rounds: usize) {
     let entries = node.audit();
     let kinds: Vec<_> = entries.iter().map(|e| e.kind.as_str()).collect();
@@ -136,7 +136,7 @@ fn check_record(node: &Node, hash: &str, rounds: usize) {
     }
 }
 
-/// An export that was changed, cut or put into another order is found.
+/// Checks that a modified, truncated or reordered export is detected.
 fn check_tampering(federation: &Federation) {
     let node = &federation.nodes[2];
     let status: Value = serde_json::from_str(&node.call(&["status", "--json"]).ok()).unwrap();
@@ -184,7 +184,7 @@ fn a_revocation_ends_the_job_at_that_agency_before_it_pays_again() {
     west.process().wait_for_log("is over: ended here: approval revoked", SOON);
     let charges = west.charges().len();
     assert!(charges < 120);
-    // The others go on, and the record names who stepped back; nothing is said about why.
+    // The other agencies continue. The job log names the agency that withdrew, but not its reason.
     let without = |s: &Value| !s["survivors_last"].to_string().contains("west");
     federation.aggregator.wait_until(&job, "without west", SOON, without);
     federation.aggregator.cut_short(&job);
@@ -201,7 +201,7 @@ fn an_agency_that_nobody_knows_finds_no_place_in_a_roster() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let peers = fingerprints(&federation);
     let all = fs::read_to_string(&peers).unwrap();
-    // North and south know each other and have never heard of the east.
+    // North and south have pinned each other's keys, but not east's.
     let known: Vec<_> = all.lines().filter(|line| !line.starts_with("east")).collect();
     let east =
         all.lines().find(|line| line.starts_with("east")).unwrap().split(' ').nth(1).unwrap();
@@ -215,7 +215,7 @@ fn an_agency_that_nobody_knows_finds_no_place_in_a_roster() {
     expect_words("status", &south.call(&["status"]).ok(), &["policy-roster", "east", east]);
     south.process().wait_for_log(east, SOON);
 
-    // The operator compares it with the east, pins it beside the running daemon, and the next job runs.
+    // The operator verifies east's fingerprint and pins it while the daemon runs. The next job then runs.
     south.call(&["peers", "add", "east", "0000-0000"]).refused(&["not a fingerprint"]);
     south.call(&["peers", "add", "east", east]).ok();
     let other = "0000-0000-0000-0000-0000-0000-0000-0000";

@@ -1,5 +1,5 @@
-//! What those see who watch the daemons: metrics that the reference parser reads, health, readiness,
-//! `status`, and logs that hold neither records nor secrets.
+//! Tests of monitoring: metrics that the reference parser accepts, health, readiness, `status`, and logs without
+//! records or secrets.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -36,7 +36,7 @@ fn until(address: SocketAddr, path: &str, what: &str, wanted: impl Fn(&(String, 
     }
 }
 
-/// An address that nobody uses.
+/// Returns an unused address.
 pub(crate) fn free() -> SocketAddr {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap()
 }
@@ -50,7 +50,7 @@ fn watched() -> (Federation, SocketAddr, SocketAddr) {
     let text = std::fs::read_to_string(&config).unwrap();
     let follow = "[[follow]]\nto = \"file:copy.jsonl\"\n";
     std::fs::write(&config, format!("metrics = \"{central}\"\n{text}\n{follow}")).unwrap();
-    // As a service is started: nobody said that there are to be no colours.
+    // Start as a service would, without `NO_COLOR`.
     federation.aggregator.serve_with(&[("NO_COLOR", "")]);
     let line = format!("metrics = \"{local}\"\n");
     federation.nodes[0].edit("node.toml", |t| format!("{line}{t}\n{follow}"));
@@ -96,7 +96,7 @@ fn metrics_health_and_readiness_follow_a_job() {
             let samples = parse(&python, text).unwrap_or_else(|e| panic!("{e}\n{text}"));
             assert!(samples.as_array().unwrap().len() >= least, "{samples}");
         }
-        // It does refuse what breaks the format.
+        // Negative control: the parser rejects malformed input.
         assert!(parse(&python, text.trim_end_matches("# EOF\n")).is_err());
     }
 
@@ -109,7 +109,7 @@ fn metrics_health_and_readiness_follow_a_job() {
     let with_job = get(central, "/metrics").1;
     crate::deployment::monitoring::uses_only_what_is_exported(&format!("{text}{with_job}"), &node);
 
-    // Without the aggregator the node lives and is not ready, and says why.
+    // Without the aggregator, the node is healthy but not ready, and reports why.
     federation.aggregator.kill();
     until(local, "/readyz", "not ready", |(status, body)| {
         status.contains("503") && body.contains("no session with the aggregator")
@@ -138,7 +138,7 @@ fn parse(python: &Path, text: &str) -> Result<Value, String> {
 #[test]
 fn logs_and_metrics_hold_no_records_and_no_secrets() {
     let (mut federation, central, local) = watched();
-    // A cell that stands nowhere else, and one that no number can be made of.
+    // One cell with a unique value, and one that is not a number.
     let table = format!(
         "{}1.23456789,0.5,red,1\nzebra-7731,0.1,blue,0\n",
         tributary_tests::table::table(8, 50)
@@ -169,7 +169,7 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
     let waiting = federation.aggregator.submit(&odd);
     let named = |s: &Value| s["reason"].as_str().is_some_and(|r| r.contains("east, south"));
     federation.aggregator.wait_until(&waiting, "waiting", SOON, named);
-    // A job behind one that waits runs all the same.
+    // A job that is queued behind a waiting job still runs.
     let behind = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&behind);
     federation.aggregator.call(&["job", "cancel", &waiting]).ok();
@@ -192,7 +192,7 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
         for secret in ["zebra-7731", "1.23456789", &key, &pem, &token[5..]] {
             assert!(!text.contains(secret), "{secret} was said: {text}");
         }
-        // No line of the table, and not its first number by itself.
+        // The output contains neither a row of the table nor that row's first number.
         for line in &cells {
             assert!(!text.contains(line.as_str()), "a record was said: {line}");
         }
@@ -204,14 +204,14 @@ fn status_and_health_follow_daemon_session_and_files() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let node = &federation.nodes[0];
     for command in [&["status"][..], &["status", "--json"], &["health"], &["health", "--alive"]] {
-        node.call(command).refused(&["the daemon does not run", "agency-node serve"]);
+        node.call(command).refused(&["the daemon is not running", "agency-node serve"]);
     }
     node.call(&["check-config"]).ok();
 
     federation.serve_nodes();
     let node = &federation.nodes[0];
     let status = node.call(&["status"]).ok();
-    assert!(status.contains("the daemon runs; session with the aggregator since 20"), "{status}");
+    assert!(status.contains("the daemon is running; session with the aggregator since 20"), "{status}");
     assert_eq!(node.call(&["health"]).ok(), "", "quiet");
     std::fs::rename(node.dir().join("toy.csv"), node.dir().join("elsewhere.csv")).unwrap();
     let status: Value = serde_json::from_str(&node.call(&["status", "--json"]).ok()).unwrap();
@@ -257,7 +257,7 @@ fn a_job_that_waits_for_a_steward_is_counted_and_the_operators_program_is_called
         std::thread::sleep(Duration::from_millis(50));
     }
 
-    // It is offered again to a daemon that was started again, and nobody is called a second time.
+    // The job is offered again after the daemon restarts, but the hook does not run a second time.
     federation.nodes[0].process().wait_for_log("on_request: /bin/sh was run", SOON);
     assert_eq!(federation.nodes[0].terminate(), Some(0));
     federation.nodes[0].serve();
@@ -278,7 +278,7 @@ fn a_retired_dataset_gets_no_new_job_until_that_is_taken_back() {
     let budget = north.budget("toy");
     north.call(&["dataset", "retire", "--name", "toy"]).ok();
     assert!(north.call(&["dataset", "list"]).ok().contains("retired since 20"));
-    north.process().wait_for_log("reconnecting: other datasets are on offer", SOON);
+    north.process().wait_for_log("reconnecting: the offered datasets or their cards have changed", SOON);
     let job = federation.aggregator.submit(&federation.job(2));
     let named = |s: &Value| s["reason"].as_str().is_some_and(|r| r.contains("dataset toy: north"));
     federation.aggregator.wait_until(&job, "waiting for north", SOON, named);

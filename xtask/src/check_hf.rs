@@ -1,7 +1,8 @@
-//! `cargo xtask check-hf`: what we write and read, checked against PyTorch, and Hugging Face's transformers and PEFT.
+//! `cargo xtask check-hf`: checks the model files that Tributary reads and writes against PyTorch, transformers and
+//! PEFT.
 //!
-//! Makes a virtual environment once and runs the torch crate's tests with it, and those of `tributary.export` and of the transformers trainer. Apart from `cargo
-//! xtask test`, because PyTorch's packages are some gigabytes.
+//! It creates a virtual environment once, and runs the tests of the torch crate, `tributary.export` and the
+//! transformers trainer with it. It is separate from `cargo xtask test` because PyTorch takes several gigabytes.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
@@ -13,7 +14,7 @@ use crate::support::repo::Repo;
 use crate::support::ui;
 use crate::support::venv::Venv;
 
-/// Below the repository.
+/// Path of the virtual environment, relative to the repository.
 const VENV: &str = "target/hf-venv";
 const REQUIREMENTS: [&str; 2] =
     ["agency-node/torch/tests/hf-requirements.txt", "tests/python/requirements/peft.txt"];
@@ -28,7 +29,7 @@ const EXPORT: [&str; 6] = [
     "test_transformers_trainer",
     "test_tuning",
 ];
-/// Names the transformers trainer to the programs.
+/// Environment variable with the path of the transformers trainer.
 const TRAINER: &str = "TRIBUTARY_TRANSFORMERS_TRAINER";
 
 /// Sets the environment up, unless it is there, and runs the tests.

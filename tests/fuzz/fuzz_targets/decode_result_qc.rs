@@ -1,5 +1,4 @@
-//! libFuzzer's entry to the target of this name; what it checks is in
-//! `proto/secagg/tests/fuzz_targets/`.
+//! The libFuzzer entry point for the target of this name, which is defined in `proto/secagg/tests/fuzz_targets/`.
 #![no_main]
 
 #[path = "../../../proto/secagg/tests/fuzz_targets/mod.rs"]

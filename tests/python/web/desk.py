@@ -145,7 +145,7 @@ class Steward(Person):
 
     def create_passkey(self) -> str:
         self.follow("Passkey")
-        self.use_passkey("Create a passkey", "Your passkey is created")
+        self.use_passkey("Create a passkey", "Your passkey was created")
         return self.page.locator("#fingerprint").inner_text()
 
 

@@ -52,7 +52,7 @@ def trains_from_the_form(scene: Scene) -> None:
     ada.page.get_by_role("checkbox", name="humid").uncheck()
     ada.fill({"Epsilon": "0,5", "Purpose": f"Predict {SCRIPT} delays"})
     ada.press("See what it costs")
-    ada.reads("Nothing was submitted", "Not possible: write a positive number")
+    ada.reads("Nothing was submitted", "Not possible: enter a positive number")
     # The study allows epsilon 1.
     ada.fill({"Epsilon": "3"})
     ada.press("See what it costs")
@@ -67,9 +67,9 @@ def trains_from_the_form(scene: Scene) -> None:
     ada.press("Submit to 5 agencies")
     ada.reads(SCRIPT)
     wait_until_trained(ada)
-    curve = ada.part("How good its model is")
+    curve = ada.part("Model quality")
     assert curve.get_by_role("img").count() > 0, ada.said()
-    curve.get_by_text("The same as a table").click()
+    curve.get_by_text("Show as a table").click()
     readings = [
         float(row)
         for row in re.findall(r"^\d+\t(0\.\d+)", curve.inner_text(), flags=re.MULTILINE)

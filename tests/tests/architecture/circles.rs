@@ -1,5 +1,5 @@
-//! Files that use each other in a circle can only be read, tested and changed together. A module and those below it count as
-//! one: what lies below may use what is above. Finds imports and paths as text, so macros may hide some.
+//! Limits dependency cycles, because the files of a cycle can only be read, tested and changed together. A submodule
+//! may use its ancestors. Imports and paths are found by text search, so macros may hide some.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::path::Path;
 use super::graph::Edges;
 use super::sources::files;
 
-/// Most files of a circle.
+/// Maximum number of files in a cycle.
 const MOST: usize = 3;
 
 /// Modules of a crate by their paths, as in `engine::job`, each with its code.
@@ -74,7 +74,7 @@ fn modules(src: &Path) -> Modules {
     found
 }
 
-/// Without comments, and without the tests at the end.
+/// Strips comments and the trailing test module.
 fn code(text: &str) -> String {
     let lines: Vec<&str> = text.lines().collect();
     let is_marked =
@@ -85,7 +85,7 @@ fn code(text: &str) -> String {
     lines.map(|line| line.split("//").next().unwrap_or_default()).collect::<Vec<_>>().join("\n")
 }
 
-/// Paths in code, with whether others get the name from here: `a::{b, c}` are two.
+/// Returns the paths in `code`, each with whether it is re-exported. `a::{b, c}` counts as two paths.
 fn paths(code: &str) -> Vec<(bool, String)> {
     let mut found = Vec::new();
     let mut rest = String::new();
@@ -153,7 +153,7 @@ fn resolve(modules: &Modules, from: &str, path: &str) -> Option<(String, String)
     Some((at.join("::"), names.next().unwrap_or_default().to_owned()))
 }
 
-/// Circles with too many files.
+/// Returns the cycles that have too many files.
 fn circles(modules: &Modules) -> Vec<Vec<String>> {
     cycles(&imports(modules), MOST)
 }
@@ -172,7 +172,7 @@ fn top_level_cycles(modules: &Modules) -> Vec<Vec<String>> {
 fn imports(modules: &Modules) -> Edges {
     let used = modules.iter().map(|(name, code)| (name, paths(code)));
     let used: BTreeMap<&String, Vec<(bool, String)>> = used.collect();
-    // Whoever uses a name from a module that only passes it on uses the one behind.
+    // Using a re-exported name counts as using the module that defines it.
     let mut passed = BTreeMap::new();
     for (module, paths) in &used {
         for (_, path) in paths.iter().filter(|(is_public, _)| *is_public) {

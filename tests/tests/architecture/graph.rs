@@ -1,4 +1,4 @@
-//! Who depends on whom, from `cargo metadata`. Knows no rule.
+//! The dependency graph from `cargo metadata`. This module is independent of the rules.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
@@ -6,13 +6,13 @@ use std::process::Command;
 
 use serde::Deserialize;
 
-/// Users and what they use, by package name.
+/// The dependencies of each package, by name.
 pub type Edges = BTreeMap<String, BTreeSet<String>>;
 
-/// The platform whose dependencies are looked at: those of others need not even be downloaded.
+/// The platform whose dependencies are checked, so that those of other platforms need not be downloaded.
 const PLATFORM: &str = "x86_64-unknown-linux-gnu";
 
-/// What `cargo metadata` says, as far as the rules ask for it.
+/// The part of the `cargo metadata` output that the rules need.
 #[derive(Deserialize)]
 pub struct Metadata {
     packages: Vec<Package>,
@@ -72,8 +72,7 @@ pub fn metadata() -> Metadata {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// What each crate of the workspace declares, optional dependencies included, without those of
-/// tests.
+/// Returns the declared dependencies of each workspace crate, including optional ones but not dev-dependencies.
 pub fn declared(metadata: &Metadata) -> Edges {
     let is_member = |package: &&Package| metadata.workspace_members.contains(&package.id);
     let uses = metadata.packages.iter().filter(is_member).map(|package| {
@@ -93,7 +92,7 @@ pub fn top_folders(metadata: &Metadata) -> BTreeMap<String, String> {
     folders.collect()
 }
 
-/// What is really built for each package, tests left out.
+/// Returns the dependencies that are actually built for each package, excluding dev-dependencies.
 pub fn resolved(metadata: &Metadata) -> Edges {
     let packages: BTreeMap<_, _> = metadata.packages.iter().map(|p| (p.id.as_str(), p)).collect();
     let mut edges = Edges::new();
@@ -123,7 +122,7 @@ fn is_switched_on(user: &Package, used: &str, active: &BTreeSet<String>) -> bool
     })
 }
 
-/// Everything that a package uses, directly or not, each with the one through which it was found.
+/// Returns a package's transitive dependencies, each with the package through which it was reached.
 pub fn reach(edges: &Edges, from: &str) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     let mut open = VecDeque::from([from.to_owned()]);
@@ -138,7 +137,7 @@ pub fn reach(edges: &Edges, from: &str) -> BTreeMap<String, String> {
     found
 }
 
-/// The way from a package to one that it reaches, for people.
+/// Formats the dependency path to `to` for an error message.
 pub fn way(reached: &BTreeMap<String, String>, to: &str) -> String {
     let mut steps = vec![to];
     while let Some(user) = reached.get(*steps.last().unwrap()) {

@@ -1,5 +1,5 @@
-//! The rules that keep the parts apart, checked over `cargo metadata` and the source files. Each
-//! failure says which rule is broken and why there is one.
+//! Architecture rules, checked against `cargo metadata` and the source files. Each failure names the broken rule and
+//! its reason.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 

@@ -1,5 +1,4 @@
-//! The direction of dependencies: what each part may know, and which part alone may know an
-//! outside crate.
+//! Dependency rules: the workspace crates that each crate may use, and the crates that may use each external one.
 
 use std::collections::BTreeMap;
 
@@ -257,10 +256,10 @@ const AGGREGATOR: &[&str] = &[
     "tributary-server",
 ];
 
-/// What runs beside data, and in the middle.
+/// The crates of the node and aggregator daemons.
 const DAEMONS: &[&str] = &["tributary-node", "tributary-control-plane", "tributary-server"];
 
-/// What links libtorch.
+/// The crates that link libtorch.
 const TRAINER: &[&str] = &["tributary-torch"];
 
 /// Everything below `agency-node/`.
@@ -273,7 +272,7 @@ const AGENCY: &[&str] = &[
     "tributary-node",
 ];
 
-/// The libraries of the simulator, which may use both sides.
+/// The libraries of the simulator, which may use both agency and aggregator crates.
 const SIMULATOR: &[&str] = &[
     "tributary-federation",
     "tributary-scenario-loader",
@@ -286,10 +285,10 @@ const SIMULATOR: &[&str] = &[
     "tributary-simulator",
 ];
 
-/// The other crates that may use both sides.
+/// The other crates that may use both agency and aggregator crates.
 const BOTH: &[&str] = &["simulate", "tributary-tests", "tributary-benchmarks"];
 
-/// A crate that only these crates of the workspace may name.
+/// Crates on which only the listed workspace crates may depend directly.
 const SOLE: &[(&str, &[&str], &str)] = &[
     ("tch", &["tributary-torch"], "whoever links libtorch cannot be built without it"),
     ("torch-sys", &["tributary-torch"], "whoever links libtorch cannot be built without it"),
@@ -396,7 +395,7 @@ const NOWHERE: &[(&str, &str)] = &[
     ("native-tls", "it would bring OpenSSL"),
 ];
 
-/// Every rule that a workspace breaks, in words.
+/// Returns a description of every broken rule.
 fn broken(declared: &Edges, resolved: &Edges) -> Vec<String> {
     let mut found = Vec::new();
     let inside = |name: &str| declared.contains_key(name);
@@ -492,7 +491,7 @@ fn dependencies_point_the_right_way() {
     let (declared, resolved) = (declared(&metadata), resolved(&metadata));
     let found = broken(&declared, &resolved);
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
-    // A rule about a crate that was renamed would hold for ever.
+    // A rule about a renamed crate would pass vacuously.
     let ruled = ONLY.iter().map(|r| r.0).chain(NEVER.iter().map(|r| r.0));
     let ruled = ruled.chain(AGGREGATOR.iter().chain(AGENCY).chain(BOTH).chain(SIMULATOR).copied());
     for name in ruled {
@@ -520,7 +519,7 @@ fn a_broken_rule_is_noticed() {
         ("tributary-secagg", "tributary-dp", false, "must not use tributary-dp"),
         ("tributary-node", "tributary-store", false, "must not use tributary-store"),
         ("tributary-training", "tributary-torch", false, "must not use tributary-torch"),
-        // Through another crate, which by itself could not know.
+        // An indirect dependency, through another crate.
         (
             "tributary-transport",
             "tributary-coordinator",

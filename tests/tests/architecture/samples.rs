@@ -86,7 +86,7 @@ fn jobs_and_scenarios_are_valid() {
     for path in files("simulations/scenarios") {
         let text = fs::read_to_string(&path).unwrap();
         let table: toml::Table = text.parse().unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-        // A scenario names a job; what lies beside it is one.
+        // A file with a `job` key is a scenario; the other files are jobs.
         if table.contains_key("job") {
             Scenario::load(&path).unwrap_or_else(|e| panic!("{e}"));
             scenarios += 1;

@@ -1,12 +1,12 @@
-//! Source files: small, and each says at its beginning what it is. Steps of databases: all are listed. Kinds of releases:
-//! named in few places.
+//! Checks that source files are small and start with a module comment, that all database migrations are listed, and
+//! that only a few folders name the kinds of release.
 
 use std::path::{Path, PathBuf};
 
-/// Longest source file, lines.
+/// Maximum number of lines in a source file.
 const MAX_LINES: usize = 800;
 
-/// Where a kind of release may be named: what it is and costs, and what a node does for it.
+/// The folders that may name a kind of release: one defines it and its cost, the other computes a node's contribution.
 const KINDS: [&str; 2] = ["proto/job/src/release/", "agency-node/engine/src/contribution/"];
 
 /// Folders that hold no source of ours.
@@ -28,7 +28,7 @@ fn files_are_small_and_say_what_they_are() {
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
 }
 
-/// A step that is not listed would never reach a database.
+/// An unlisted migration would never be applied.
 #[test]
 fn every_step_of_a_database_is_listed() {
     let owners =
@@ -96,12 +96,12 @@ fn problems(text: &str) -> Vec<String> {
     found
 }
 
-/// Files of ours with this extension, or all of them without one.
+/// Returns the project's files with this extension, or all files if `extension` is empty.
 pub fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap().flatten() {
         let (path, name) = (entry.path(), entry.file_name());
-        // Followed also through links, but never into what is not ours.
+        // Follow symbolic links, but skip folders that hold no project sources.
         if path.is_dir() {
             if !NOT_OURS.iter().any(|n| name == *n) {
                 found.extend(files(&path, extension));

@@ -15,7 +15,7 @@ use tributary_tests::{Federation, SOON, eventually, python, root, tool};
 
 use crate::identity::help::{elsewhere, person};
 
-/// For one script, on a machine that is busy with other tests.
+/// Time limit for one script, on a machine that is busy with other tests.
 const LIMIT: Duration = Duration::from_secs(600);
 
 /// The folders that `visits.py` writes.

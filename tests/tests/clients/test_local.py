@@ -98,7 +98,7 @@ class Local(unittest.TestCase):
     def test_errors_have_the_commands_message(self):
         for call, words in [
             (lambda: self.federation.query("SELECT AVG(agee) FROM visits"), "agee"),
-            (lambda: self.federation.catalogue("vists"), "is visits meant"),
+            (lambda: self.federation.catalogue("vists"), "did you mean visits"),
             (
                 lambda: self.federation.regress("back ~ agee", "visits", epsilon=1),
                 "agee",

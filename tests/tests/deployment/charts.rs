@@ -1,4 +1,4 @@
-//! The Helm charts of `deploy/helm`, and secrets as Kubernetes hands them over. No cluster takes part:
+//! The Helm charts of `deploy/helm`, and secrets as Kubernetes mounts them. No cluster takes part:
 //! `tests/python/charts.py` checks what the charts render, and runs their containers' commands on this machine.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
@@ -46,7 +46,7 @@ fn the_charts_are_of_this_version_and_share_their_helpers() {
         let version = format!("\nappVersion: \"{}\"\n", env!("CARGO_PKG_VERSION"));
         assert!(read(chart, "Chart.yaml").contains(&version), "{chart} lacks {version}");
     }
-    // Each chart is handed on by itself, so each has a copy.
+    // Each chart is distributed separately, so each has its own copy.
     for file in ["templates/_shared.tpl", "templates/state.yaml", "templates/maintenance.yaml"] {
         assert_eq!(read(charts[0], file), read(charts[1], file), "{file}");
     }

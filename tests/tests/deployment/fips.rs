@@ -13,7 +13,7 @@ use tributary_tests::{Aggregator, Evidence, Job, Node, table};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
-/// What a daemon's log says in FIPS mode.
+/// The log message of a daemon in FIPS mode.
 const LOGGED: &str = "cryptography in FIPS mode";
 
 fn fips_programs() -> Option<PathBuf> {
@@ -107,7 +107,7 @@ fn the_fips_build_names_its_module_and_refuses_tls_that_is_not_approved() {
     let Some(fips) = fips_programs() else { return };
     for name in ["aggregator", "agency-node"] {
         let said = call(Command::new(fips.join(name)).arg("--version")).ok();
-        // Another series has another certificate: docs/trust/fips.md.
+        // A different release series has a different FIPS certificate: see docs/trust/fips.md.
         assert!(said.contains("(AWS-LC FIPS 4.") && said.contains("FIPS mode"), "{said}");
     }
     for (program, is_fips) in

@@ -1,4 +1,4 @@
-//! The manifest of a sweep against Kubernetes' own schema, as the Python package kubernetes-validate brings it.
+//! Validates a sweep's manifest against the Kubernetes schema from the Python package kubernetes-validate.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

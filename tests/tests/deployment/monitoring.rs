@@ -16,7 +16,8 @@ fn check(arguments: &[&OsStr]) {
     call(Command::new(python).arg(python::folder().join("monitoring.py")).args(arguments)).ok();
 }
 
-/// Holds every metric and label of rules and dashboards against what two daemons answer at `/metrics` after a job.
+/// Checks that every metric and label in the rules and dashboards appears in the two daemons' `/metrics` output after a
+/// job.
 pub fn uses_only_what_is_exported(aggregator: &str, node: &str) {
     check(&["exported", aggregator, node].map(OsStr::new));
 }

@@ -1,7 +1,7 @@
-//! What `cargo xtask package` makes, installed elsewhere and used: the wheel in a new virtual environment, the
-//! Debian packages in a new root.
+//! Installs and uses the output of `cargo xtask package`: the wheel in a new virtual environment, and the Debian
+//! packages in a new root.
 //!
-//! Made of the programs of this test run. Needs Python with pip and `dpkg`; without them a test says so and passes,
+//! The packages contain this test run's programs. Without Python, pip or `dpkg`, a test is skipped with a message,
 //! unless `TRIBUTARY_REQUIRE_PYTHON=1` is set.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
@@ -18,7 +18,7 @@ use tributary_tests::call::{Outcome, call_within};
 use tributary_tests::table::table;
 use tributary_tests::{JOB, eventually, python};
 
-/// For packing and for a short job, on a machine that is busy with others.
+/// Timeout for packaging and for a short job, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(600);
 
 const PACKAGES: [(&str, &str, &[&str]); 2] = [
@@ -30,7 +30,7 @@ fn run(program: impl AsRef<OsStr>, args: &[&OsStr]) -> Outcome {
     call_within(Command::new(program).args(args), LIMIT)
 }
 
-/// Whether a tool is there; says so if it is not.
+/// Returns whether a tool is installed, and prints a message if it is not.
 fn has(tool: &str, args: &[&str]) -> bool {
     if Command::new(tool).args(args).output().is_ok_and(|output| output.status.success()) {
         return true;
@@ -93,7 +93,7 @@ fn the_wheel_brings_programs_that_train_and_a_module_that_reads_what_they_write(
     // The main job, outside any checkout: the tables come out of the user's cache, or through pip.
     let mut demo = Command::new(bin.join("tributary"));
     demo.current_dir(folder.path()).args(["demo", "--rounds", "4", "--out", "demo"]);
-    // Those of ten agencies only in the long run: `demo.rs` has those of five.
+    // Baselines for ten agencies are computed only in the long test run; `demo.rs` covers those for five.
     demo.args(std::env::var_os("TRIBUTARY_ALL").is_none().then_some("--no-comparisons"));
     let said = call_within(&mut demo, LIMIT).ok();
     let out = folder.path().join("demo");
@@ -140,7 +140,7 @@ fn debian_packages_run_a_federation_and_keep_its_state_when_they_go() {
     assert!(unit.contains("\nExecStart=/usr/bin/agency-node serve\n"), "{unit}");
     a_federation_runs(&root.join("usr/bin"), &folder.path().join("federation"));
 
-    // Only root may give files away as dpkg does.
+    // Only root can change file ownership as dpkg does.
     let id = run("id", &["-u".as_ref()]).ok();
     if id.trim() == "0" {
         state_is_kept(&debs, &folder.path().join("system"));
@@ -149,7 +149,7 @@ fn debian_packages_run_a_federation_and_keep_its_state_when_they_go() {
     }
 }
 
-/// A short job between these programs, of as few agencies as can have one.
+/// Runs a short job with these programs and the minimum number of agencies.
 fn a_federation_runs(programs: &Path, below: &Path) {
     let agencies = ["north", "east", "south"];
     let logs = below.join("logs");

@@ -1,6 +1,6 @@
-//! A sweep on a cluster: Slurm with its controller and one node on this machine, as Debian's `slurm-wlm` brings them.
+//! Runs a sweep on a local Slurm controller and node, from Debian's `slurm-wlm`.
 //!
-//! One of the tasks is killed and has to come again. Says "skipped" where there is no Slurm, or no right to run a node of it.
+//! One task is killed and must run again. The test is skipped without Slurm or the permission to run a Slurm node.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -14,7 +14,7 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
 use tributary_tests::{JOB, Process, SOON, eventually, root};
 
-/// Everything on loopback. `auth/none` believes everybody on this machine, for as long as the test runs.
+/// Everything listens on loopback. `auth/none` trusts all local users while the test runs.
 const CONFIGURATION: &str = "\
 ClusterName=test
 SlurmctldHost=localhost(127.0.0.1)
@@ -38,7 +38,7 @@ NodeName=localhost NodeAddr=127.0.0.1 CPUs=2 State=UNKNOWN
 PartitionName=main Nodes=ALL Default=YES State=UP
 ";
 
-/// A cluster of this machine alone. With it go its jobs and daemons.
+/// A single-machine cluster. Dropping it stops its jobs and daemons.
 struct Slurm {
     folder: PathBuf,
     _daemons: [Process; 2],
@@ -76,7 +76,7 @@ impl Slurm {
         command
     }
 
-    /// What is not over yet, with its state.
+    /// Lists the unfinished Slurm jobs with their states.
     fn queue(&self) -> String {
         call(&mut self.command("squeue", &["-h", "-r", "-o", "%i %T"])).ok()
     }
@@ -84,7 +84,7 @@ impl Slurm {
 
 impl Drop for Slurm {
     fn drop(&mut self) {
-        // The node ends its jobs before it is ended itself.
+        // Cancel the Slurm node's jobs before stopping it.
         let _ = self.command("scancel", &["--user=root"]).status();
         for _ in 0..100 {
             let left = self.command("squeue", &["-h"]).output();
@@ -122,7 +122,7 @@ fn slurm_runs_a_sweep_and_what_is_killed_runs_again() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
-    // Names that a shell would take apart.
+    // File names that need shell quoting.
     let (file, out) =
         (folder.path().join("it's $a sweep.toml"), folder.path().join("the \"results\""));
     let scenario = root().join("simulations/scenarios/toy.toml");
@@ -158,7 +158,7 @@ fn slurm_runs_a_sweep_and_what_is_killed_runs_again() {
     assert!(read("slurm/task-1.txt").contains("REQUEUE"), "{}", read("slurm/task-1.txt"));
     assert_eq!(read("results.csv").lines().count(), 1 + 4, "{}", read("slurm/tables.txt"));
     assert!(read("slurm/tables.txt").contains(read("results.md").trim_end()));
-    // The last job has trained nothing: all cells were there.
+    // The last job trained nothing, because all cells were already complete.
     let mut again = Command::new(binaries::path(Program::Simulate));
     again.args(["sweep", "--trainer", "reference", "--out"]).arg(&out).arg(&file);
     assert!(call_within(&mut again, JOB).ok().contains(read("results.md").trim_end()));

@@ -1,5 +1,5 @@
-//! The units of both daemons: valid, and as closed as the guides say. Needs `systemd-analyze` 250 or
-//! later and is skipped without it.
+//! Checks that both daemons' systemd units are valid and as hardened as the guides state. Needs `systemd-analyze` 250
+//! or later and is skipped without it.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -10,10 +10,10 @@ use std::process::Command;
 const UNITS: [(&str, &str, u32); 2] =
     [("agency-node.service", "agency-it.md", 14), ("aggregator.service", "central-team.md", 12)];
 
-/// The version by which the guides speak.
+/// The systemd version to which the guides' exposure scores refer.
 const VERSION: &str = "systemd 252 ";
 
-/// Others weigh a little differently: so many tenths more.
+/// Tolerance in tenths for other systemd versions, which score slightly differently.
 const OTHER_VERSIONS: u32 = 3;
 
 #[test]
@@ -48,7 +48,7 @@ fn units_are_valid_and_expose_no_more_than_the_guides_say() {
     }
 }
 
-/// What is measured, simulated and installed keeps its memory alike.
+/// Benchmarks, simulations and installed services must use the same allocator settings.
 #[test]
 fn units_and_benchmarks_set_the_allocator_as_simulations_do() {
     let (name, value) = tributary_process::ALLOCATOR;

@@ -14,7 +14,7 @@ const DAEMONS: [(&str, &str, &str); 2] = [
     ("agency-node.service", "docs/agency", "deploy/config/node.toml"),
 ];
 
-/// What a setting needs of the unit.
+/// A permission that a setting requires from the unit.
 #[derive(Debug, PartialEq)]
 enum Need {
     Listen(u16),
@@ -77,7 +77,7 @@ impl Unit {
     }
 }
 
-/// From every `key = "value"` of a text, in code blocks, sentences and comments alike.
+/// Collects the required permissions from every `key = "value"` in a text, including prose and comments.
 fn needs(text: &str) -> Vec<Need> {
     let pieces: Vec<&str> = text.split(" = \"").collect();
     let need = |pair: &[&str]| {

@@ -1,5 +1,5 @@
-//! The pages of `docs/reference/settings` say every setting of every file, and are what the programs say of
-//! themselves. `TRIBUTARY_UPDATE_DOCS=1 cargo test -p tributary-tests --test all configuration` writes them again.
+//! Checks that the pages in `docs/reference/settings` cover every setting and match the programs' output.
+//! `TRIBUTARY_UPDATE_DOCS=1 cargo test -p tributary-tests --test all configuration` regenerates them.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 

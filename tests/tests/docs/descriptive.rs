@@ -1,4 +1,4 @@
-//! The guide to survival curves and Table 1, by its own commands on local files.
+//! Runs the commands of the guide to survival curves and Table 1 on local files.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

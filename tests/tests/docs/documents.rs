@@ -1,5 +1,5 @@
-//! The pages for people: found in one place, written by tests where programs or sources know better, and whole: every link
-//! leads to a page, every anchor to a heading, every path that developers read to a file, and the README to each guide.
+//! Helpers that list and regenerate documentation pages, and checks that all links, anchors and source paths resolve
+//! and that every guide is reachable from the README.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -12,7 +12,7 @@ use crate::architecture::files;
 /// Pages that name paths of the source, which leave out `src/`.
 const WITH_PATHS: [&str; 3] = ["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/developers/"];
 
-/// Pages that are read in a few minutes, and the words that they may have.
+/// Pages that must stay short, with their word limits.
 const SHORT: [(&str, usize); 4] = [
     ("README.md", 1100),
     ("ARCHITECTURE.md", 1500),
@@ -30,8 +30,8 @@ pub fn pages() -> BTreeMap<String, String> {
     pages.collect()
 }
 
-/// Holds a page against what it should be; with `TRIBUTARY_UPDATE_DOCS` it is written first. `test` is the name of the test
-/// that makes it.
+/// Asserts that a generated page equals `text`, after rewriting it if `TRIBUTARY_UPDATE_DOCS` is set. `test` names the
+/// test that generates it.
 pub fn hold(page: &str, text: &str, test: &str) {
     let path = tributary_tests::root().join(page);
     if std::env::var_os("TRIBUTARY_UPDATE_DOCS").is_some() {
@@ -103,7 +103,7 @@ fn every_path_that_developers_read_is_there() {
     for path in files(&root, "") {
         let name = path.strip_prefix(&root).unwrap().display().to_string();
         for name in [name.replace("/src/", "/"), name] {
-            // Any end of a path that begins with a whole name, and the folders on the way.
+            // Accept any suffix of a path that starts at a component boundary, and its parent folders.
             let parts: Vec<&str> = name.split('/').collect();
             for from in 0..parts.len() {
                 known.extend((from + 1..=parts.len()).map(|to| parts[from..to].join("/")));
@@ -124,7 +124,7 @@ fn every_path_that_developers_read_is_there() {
     assert!(found.is_empty(), "paths that lead nowhere:\n{}\n", found.join("\n"));
 }
 
-/// Whether a word in code letters is meant as a path: not a command, a placeholder, a pattern or something that is made.
+/// Returns whether a code span is a source path rather than a command, placeholder, pattern or generated file.
 fn is_path(word: &str) -> bool {
     let is_plain =
         !word.contains([' ', '*', '<', '=', '~', ':', '(', '!']) && !word.contains("NAME");
@@ -132,7 +132,7 @@ fn is_path(word: &str) -> bool {
     is_plain && !is_made && (word.contains('/') || word.ends_with(".rs"))
 }
 
-/// `a/{b,c}.rs` as `a/b.rs` and `a/c.rs`.
+/// Expands `a/{b,c}.rs` to `a/b.rs` and `a/c.rs`.
 fn alternatives(word: &str) -> Vec<String> {
     let inner = word.split_once('{').and_then(|(before, rest)| {
         let (inner, after) = rest.split_once('}')?;
@@ -169,13 +169,13 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
     all.filter(|link| !link.contains("://") && !link.contains(' '))
 }
 
-/// Code fences left out.
+/// Removes code fences.
 fn without_code(text: &str) -> String {
     let fences = text.split("\n```").flat_map(|part| part.split("\n   ```"));
     fences.step_by(2).collect::<Vec<_>>().join("\n")
 }
 
-/// What can stand behind `#`: headings as GitHub and GitLab name them, and `id`s.
+/// Returns a page's anchors: heading slugs as GitHub and GitLab generate them, and `id` attributes.
 fn anchors(text: &str) -> BTreeSet<String> {
     let text = without_code(text);
     let ids = text.split(" id=\"").skip(1).filter_map(|rest| rest.split('"').next());

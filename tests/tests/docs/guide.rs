@@ -1,7 +1,7 @@
-//! The tutorial, by its own commands: a federation of five agencies, from nothing to a withdrawn dataset.
+//! Runs the tutorial's commands: a federation of five agencies, from set-up to the withdrawal of a dataset.
 //!
-//! Every `sh` fence of the page in one script, but for those with a further word, which build: the
-//! programs are those of this test run.
+//! All plain `sh` fences form one script. Fences with an additional tag build the programs and are skipped, because
+//! this test run's programs are used.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -16,10 +16,10 @@ use tributary_tests::python;
 /// The page's ports, for agencies and for web pages; free ones take their places.
 const PORTS: [&str; 2] = [":7443", ":8443"];
 
-/// Stands before a chapter's title in what the script prints.
+/// Prefix of a chapter's title in the script's output.
 const CHAPTER: &str = "CHAPTER ";
 
-/// What each chapter says on the way.
+/// The expected output of each chapter.
 const SAID: [(&str, &[&str]); 6] = [
     ("Set up", &["enrolled as nih"]),
     (
@@ -28,10 +28,10 @@ const SAID: [(&str, &[&str]); 6] = [
             "`tributary study request` asks for access under these terms",
             "all rounds are certified",
             "Everything that was checked holds.",
-            "the budget book holds",
+            "the budget ledger is valid",
         ],
     ),
-    // Of tables on this machine, and then the same of the agencies.
+    // The query runs on local tables first, and then at the agencies.
     (
         "2. A question",
         &["5 agencies, 30,000 rows. Cost to each agency", "5 agencies. Cost to each agency"],
@@ -53,10 +53,10 @@ const SAID: [(&str, &[&str]); 6] = [
         &[
             "NUMBERS ABOUT THIS AGENCY ALONE",
             "at least 0.8: FAIL",
-            "did not pass its gate",
-            "For your eyes alone",
+            "did not pass its fairness gate",
+            "Private report",
             "at least 0.8: PASS",
-            "its card says who decided so",
+            "its card states who allowed that",
             "**It left all the same**",
         ],
     ),
@@ -113,12 +113,12 @@ fn a_project_is_made_joined_used_and_closed() {
     let end = "## Beside it\n```sh\ntributary node study list --data-dir usda --all --json\nkill $(jobs -p)\nwait\n```\n";
     let said = follow(&[set_up, &page("central/projects.md"), end].concat(), dir.path());
     for (title, expected) in [
-        ("Make one", &["project returns is made"][..]),
+        ("Make one", &["project returns is created"][..]),
         ("Agencies join", &["approved the project returns", "joined until "]),
         ("Work in it", &["4 of 5 agencies", "researcher/ada  project returns"]),
         ("Who sees what", &["\n[]\n"]),
         ("Change members, close it", &["researcher/ada  project returns", "returns is closed"]),
-        // An agency that was not asked has heard of nothing.
+        // An agency that was not included has received nothing.
         ("Beside it", &["[]\n"]),
     ] {
         let said = chapter(&said, title);
@@ -191,19 +191,19 @@ pub(super) fn page(name: &str) -> String {
     fs::read_to_string(tributary_tests::root().join("docs").join(name)).unwrap()
 }
 
-/// What one chapter has printed.
+/// Returns the output of one chapter.
 pub(super) fn chapter<'a>(said: &'a str, title: &str) -> &'a str {
     let (_, rest) = said.split_once(&format!("{CHAPTER}{title}\n")).unwrap();
     rest.split(CHAPTER).next().unwrap()
 }
 
-/// Does what a page says in a folder; returns what that printed.
+/// Runs a page's commands in a folder and returns their output.
 fn follow(page: &str, dir: &Path) -> String {
     // The tutorial runs in a folder of the clone.
     let docs = format!("source '{}'/docs/", tributary_tests::root().display());
     let script = script(page).replace("source ../docs/", &docs);
     assert!(script.contains("aggregator init") && !script.contains("cargo build"));
-    // All are taken before one is free again.
+    // Bind all ports before releasing any, so that they are distinct.
     let taken = PORTS.map(|port| (port, TcpListener::bind("127.0.0.1:0").unwrap()));
     let script = taken.iter().fold(script, |script, (port, free)| {
         script.replace(port, &format!(":{}", free.local_addr().unwrap().port()))
@@ -217,7 +217,7 @@ pub(super) fn run_script(script: &str, dir: &Path) -> String {
     let folder = binaries::path(Program::Tributary).parent().unwrap().to_owned();
     let search = std::env::var_os("PATH").unwrap_or_default();
     let search = std::env::join_paths([folder].into_iter().chain(std::env::split_paths(&search)));
-    // What is still running when a command fails is ended, too.
+    // Background processes are also stopped when a command fails.
     let safe = format!("set -eu\ntrap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n{script}");
     let output = Command::new("timeout")
         .args(["300", "bash", "-c", &safe])
@@ -238,7 +238,7 @@ pub(super) fn run_script(script: &str, dir: &Path) -> String {
     said
 }
 
-/// All `sh` fences without a further word, one after the other; each chapter says its title first.
+/// Joins all plain `sh` fences into a script that prints each chapter's title before its commands.
 pub(super) fn script(guide: &str) -> String {
     let mut out = String::new();
     let mut inside = false;

@@ -1,4 +1,4 @@
-//! What the documents tell people to type is what the programs understand.
+//! Checks that the programs accept the commands in the documentation.
 //!
 //! For every command line in a code fence: the program has this subcommand, and its help has every
 //! `--option` that is used. Nothing is run but `--help` and the README's Python example.
@@ -16,7 +16,7 @@ use tributary_tests::python;
 
 use super::documents::pages;
 
-/// How a command line begins, and which program that is.
+/// Command-line prefixes and the programs that they call.
 const PROGRAMS: [(&[&str], Program); 5] = [
     (&["tributary"], Program::Tributary),
     (&["cargo", "xtask"], Program::Xtask),
@@ -29,7 +29,7 @@ const PROGRAMS: [(&[&str], Program); 5] = [
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Line {
     program: Program,
-    /// Subcommands and what else stands before the first option.
+    /// The subcommands and other words before the first option.
     words: Vec<String>,
     options: BTreeSet<String>,
 }
@@ -38,7 +38,7 @@ struct Line {
 fn every_command_in_the_readme_exists() {
     let text = fs::read_to_string(tributary_tests::root().join("README.md")).unwrap();
     let lines = command_lines(&text);
-    // The two commands that a stranger types first.
+    // The first two commands that a new user runs.
     for task in ["demo", "test"] {
         let wanted = |line: &Line| line.program == Program::Xtask && line.words == [task];
         assert!(lines.iter().any(wanted), "README.md does not show `cargo xtask {task}`");
@@ -76,7 +76,7 @@ fn every_command_in_the_guides_exists() {
     check(found);
 }
 
-/// Holds each line against the program's help; asks each program once for each subcommand.
+/// Checks each line against the program's help, which is fetched once per subcommand.
 fn check(lines: impl IntoIterator<Item = (String, Line)>) {
     let mut helps: BTreeMap<(Program, Vec<String>), Result<String, String>> = BTreeMap::new();
     let mut found = Vec::new();
@@ -130,7 +130,7 @@ fn command_line(text: &str) -> Option<Line> {
     let words: Vec<&str> = text.trim().trim_start_matches("$ ").split_whitespace().collect();
     let (start, program) = PROGRAMS.into_iter().find(|(start, _)| words.starts_with(start))?;
     let rest = &words[start.len()..];
-    // `aggregator` is also a word of drawings.
+    // The word `aggregator` also appears in diagrams.
     if rest
         .first()
         .is_some_and(|word| !word.starts_with(|c: char| c == '-' || c.is_ascii_lowercase()))

@@ -1,5 +1,5 @@
-//! What an agency's guide says about backups, a lost state and a move, by its commands themselves: a backup is restored with
-//! an export that is too old, the newest state is found after all, and nothing that was spent is forgotten.
+//! Runs the agency guide's commands for backups, lost state and migration. A backup is restored with an outdated
+//! export, the newest state is then recovered, and no budget charge is lost.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -11,7 +11,7 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{Outcome, call};
 use tributary_tests::{Federation, Node, SOON, eventually};
 
-/// Stand for the node's user, the others have no meaning here.
+/// Shell functions that replace the guide's commands for the node's user account and file ownership.
 const PRELUDE: &str = "set -eu\ntributary() { \"$TRIBUTARY\" \"$@\"; }\nchown() { :; }\n\
                        install() { mkdir -p \"${@: -1}\"; }\n";
 
@@ -35,14 +35,14 @@ fn fences(page: &str, section: &str) -> Vec<String> {
     all
 }
 
-/// An agency's machine, on which the guide's folders lie elsewhere.
+/// A simulated agency machine, which maps the guide's folders to test folders.
 struct Machine<'a> {
     node: &'a mut Node,
     backup: PathBuf,
 }
 
 impl Machine<'_> {
-    /// Does what a fence says; the service is the node of the test.
+    /// Runs the commands of a fence, with the test's node as the service.
     fn follow(&mut self, fence: &str) {
         let mut lines = String::new();
         for line in fence.lines() {
@@ -106,7 +106,7 @@ fn the_guides_recipes_bring_a_node_back_with_all_that_it_has_spent() {
     };
     isle(&mut federation, &|isle| isle.follow(&back_up));
 
-    // The export is from before this job. So the newest state is looked for, and found.
+    // The export predates this job, so the procedure has to find the newest state.
     let later = spend(&mut federation);
     assert!(later.len() > before.len());
     isle(&mut federation, &|isle| {
@@ -118,7 +118,7 @@ fn the_guides_recipes_bring_a_node_back_with_all_that_it_has_spent() {
         isle.follow(&behind[0]);
         isle.serve();
         assert_eq!(isle.node.charges(), later);
-        // With a new export the same recipe holds.
+        // The same procedure works with a new export.
         isle.run("tributary node budget export > /srv/backup/book.jsonl").ok();
         isle.follow(&restore);
         assert_eq!(isle.node.charges(), later);
@@ -138,7 +138,7 @@ fn the_guides_recipes_bring_a_node_back_with_all_that_it_has_spent() {
         isle.follow(&behind[1]);
         isle.serve();
         assert_eq!(isle.node.charges(), newest);
-        // And to another machine.
+        // Move the node to another machine.
         let [from, to] = &fences("backup-and-move.md", "Another machine")[..] else { panic!() };
         isle.follow(from);
         fs::rename(&dir, &old).unwrap();

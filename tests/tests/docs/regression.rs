@@ -1,4 +1,4 @@
-//! The guide to regression, by its own commands on local files.
+//! Runs the commands of the regression guide on local files.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

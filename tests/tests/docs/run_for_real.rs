@@ -140,7 +140,7 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
             terminal.type_line(answer);
         }
     }
-    // The call: everybody reads out the same fingerprint.
+    // The confirmation call: all parties read out the same fingerprint.
     let confirmed = call(&mut shell(&counted(roster), &central)).last_line();
     assert!(confirmed.starts_with("5:"), "{confirmed}");
     for terminal in &mut terminals {
@@ -152,7 +152,7 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
         terminal.expect("the set-up is complete");
         assert!(!fs::read_to_string(&terminal.log).unwrap().contains(PASSPHRASE));
     }
-    // The doctors change nothing: here they stand in for the time that people take.
+    // `doctor` changes nothing. Polling it replaces the time that human operators would take.
     let is_ready = |party: &str, data_dir: &str, folder: &Path| {
         eventually("nothing prevents work", SOON, || {
             let doctor = call(&mut shell(

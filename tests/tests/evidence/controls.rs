@@ -14,7 +14,7 @@ use crate::docs::documents::hold;
 
 const DEFINITION: &str = "deploy/compliance/component-definition.json";
 
-/// Of our own properties. It names, and leads nowhere.
+/// Namespace of the project's own OSCAL properties. It is an identifier and does not resolve.
 const NAMESPACE: &str = "urn:tributary:oscal";
 
 #[derive(Deserialize)]
@@ -39,13 +39,13 @@ struct Component {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Control {
-    /// As the catalog has it: `sc-8.1` for SC-8(1).
+    /// The identifier as in the catalog: `sc-8.1` for SC-8(1).
     id: String,
     title: String,
     /// Names of components.
     of: Vec<String>,
     does: String,
-    /// What remains for the organisation.
+    /// The organisation's remaining responsibility.
     left: String,
     tests: Vec<String>,
 }
@@ -95,7 +95,7 @@ fn definition(table: &Table) -> Value {
         "version": env!("CARGO_PKG_VERSION"),
         "oscal-version": "1.1.2",
     });
-    // OSCAL wants another one for every revision of a document, and the same ones for its parts.
+    // OSCAL requires a new UUID for every revision of a document, and stable UUIDs for its parts.
     let uuid = uuid(json!([metadata, components]));
     json!({"component-definition": {"uuid": uuid, "metadata": metadata, "components": components}})
 }
@@ -126,7 +126,7 @@ fn component(table: &Table, Component { name, description }: &Component) -> Valu
     })
 }
 
-/// In the form of version 4, with the bits of a hash: that of a record's first entry about the subject.
+/// Returns a deterministic UUID in version 4 format, from the hash of a first log entry that contains `subject`.
 fn uuid(subject: Value) -> String {
     let hash = Chain::new().append("", NAMESPACE, subject, |_| [0; 64]).unwrap().hash;
     let part = |from: usize, to: usize| hash.get(from..to).unwrap();

@@ -1,6 +1,6 @@
-//! `docs/trust/evidence.md`: what is promised, what keeps it, and the tests that show it, from the files in this
-//! folder. A test that was renamed or is gone is noticed.
-//! `TRIBUTARY_UPDATE_DOCS=1 cargo test -p tributary-tests --test all evidence` writes the page again.
+//! Generates `docs/trust/evidence.md` from the files in this folder: each guarantee, its mechanism and its tests. A
+//! renamed or removed test is detected. `TRIBUTARY_UPDATE_DOCS=1 cargo test -p tributary-tests --test all evidence`
+//! regenerates the page.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -35,7 +35,7 @@ const PARTS: [&str; 10] = [
     include_str!("libtorch.toml"),
 ];
 
-/// One of the parties that something is promised to, or an adversary.
+/// A section of the page, about one protected party or one adversary.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Part {
@@ -48,11 +48,11 @@ struct Part {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Claim {
-    /// A promise, or an attack.
+    /// The guarantee or attack.
     what: String,
-    /// What keeps or stops it.
+    /// The mechanism that keeps the promise or stops the attack.
     by: String,
-    /// Names of tests. None where nothing but a person, or nobody, can keep it.
+    /// Names of tests. Empty if software cannot enforce the claim.
     tests: Vec<String>,
 }
 
@@ -84,7 +84,7 @@ fn every_promise_has_tests_that_exist() {
     hold("docs/trust/evidence.md", &page, "evidence");
 }
 
-/// Every test of the project with the folder of its crate; of several with one name the first.
+/// Returns every test of the project with its crate's folder. For duplicate names, the first is kept.
 fn tests() -> BTreeMap<String, String> {
     let root = tributary_tests::root();
     let mut tests = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! What these tests share.
+//! Helpers for the identity tests.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 use tributary_tests::{Aggregator, Federation, Node, Outcome, SOON};
 use tributary_transport::{ClientOptions, NodeCredentials, TransportError, connect};
 
-/// A federation of these agencies whose nodes look every second whether something is to be renewed.
-/// Nodes do not run yet.
+/// Creates a federation whose nodes check for certificate renewal every second. The nodes are not started.
 pub fn federation(agencies: &[&str]) -> Federation {
     configured(agencies, |_, _| None)
 }
@@ -24,14 +23,14 @@ pub fn configured(
     federation
 }
 
-/// Lets a node look every second.
+/// Configures a node to check for certificate renewal every second.
 pub fn look_often(node: &Node) {
     node.edit("node.toml", |t| {
         t.replace("renewal_check_seconds = 3600", "renewal_check_seconds = 1")
     });
 }
 
-/// Tries to connect with credentials; the error if they do not get in.
+/// Tries to connect with these credentials, and returns the error if that fails.
 pub fn try_connect(
     aggregator: &Aggregator,
     credentials: &NodeCredentials,
@@ -47,7 +46,7 @@ pub fn serial(node: &Node) -> String {
     NodeCredentials::load(node.dir()).unwrap().certificate().unwrap().serial
 }
 
-/// Waits until something is so.
+/// Waits until a condition holds.
 pub fn wait_for(what: &str, holds: impl Fn() -> bool) {
     let deadline = Instant::now() + SOON;
     while !holds() {
@@ -56,7 +55,7 @@ pub fn wait_for(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-/// A person with a role, connected; returns the folder.
+/// Enrols a user with a role and returns the identity directory.
 pub fn person(aggregator: &Aggregator, root: &Path, role: &str, name: &str) -> PathBuf {
     let token = aggregator.call(&["role", "token", "--role", role, "--name", name]).last_line();
     let folder = root.join(format!("{role}-{name}"));
@@ -72,7 +71,7 @@ pub fn try_person(aggregator: &Aggregator, folder: &Path, token: &str) -> Outcom
     elsewhere(folder, &["connect", "--aggregator", &url, "--token-file", file])
 }
 
-/// A command of the aggregator's binary with `--identity`, on any machine.
+/// Runs an aggregator command as a remote user, with `--identity`.
 pub fn elsewhere(identity: &Path, args: &[&str]) -> Outcome {
     let program = tributary_tests::binaries::path(tributary_tests::binaries::Program::Aggregator);
     let mut command = std::process::Command::new(program);

@@ -1,5 +1,5 @@
-//! Identity with the real binaries: certificates that renew themselves, revocation, roles, another
-//! authority while rounds run, authorities of the agencies' own, and what the port speaks.
+//! Tests of identity with the real programs: certificate renewal, revocation, roles, CA rotation during a job,
+//! agencies' own CAs, and TLS settings.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 

@@ -44,7 +44,7 @@ impl Authority {
         (certificate, key_file)
     }
 
-    /// A revocation list that names nobody.
+    /// Returns an empty revocation list.
     fn list(&self) -> String {
         let list = CertificateRevocationListParams {
             this_update: date_time_ymd(2020, 1, 1),
@@ -74,7 +74,7 @@ fn enrol(
     node.call(&args)
 }
 
-/// What such a node connects with.
+/// Returns the credentials of a node that uses its agency's own certificate.
 fn credentials(node: &Node, (certificate, key): &(PathBuf, PathBuf)) -> NodeCredentials {
     NodeCredentials {
         ca_pem: fs::read_to_string(node.dir().join("ca.pem")).unwrap(),
@@ -127,7 +127,7 @@ fn an_agency_brings_a_certificate_of_its_own_authority() {
     let before = nih.issue(NAME, &pki.join("good"));
     assert_eq!(before, good, "under the same path");
     let process = federation.node("north").process();
-    process.wait_for_log("another certificate lies in the data directory", SOON);
+    process.wait_for_log("the data directory has a new certificate", SOON);
     process.wait_for_log("reconnecting with the fresh certificate", SOON);
     federation.aggregator.wait_until_done(&job);
 
@@ -144,7 +144,7 @@ fn an_agency_brings_a_certificate_of_its_own_authority() {
             == Some(TransportError::Revoked { endpoint: endpoint.clone() })
     });
     federation.aggregator.process().wait_for_log("end=Revoked", SOON);
-    // The next one of the same authority is good: it is that certificate that was revoked.
+    // A new certificate from the same authority is accepted, because only the old one was revoked.
     let heard = federation.node("north").process().heard();
     nih.issue(NAME, &pki.join("good"));
     let next = credentials(&federation.nodes[2], &good);
@@ -196,7 +196,7 @@ fn two_agencies_share_an_authority_and_a_broken_list_cuts_off_one() {
     assert_eq!(try_connect(&federation.aggregator, &north), None);
     assert_eq!(try_connect(&federation.aggregator, &east), None);
 
-    // The list is replaced by something else while the service runs.
+    // The revocation list is replaced by an invalid file while the service runs.
     let list = federation.aggregator.dir().join("north.crl");
     fs::write(&list, "no list").unwrap();
     let endpoint = federation.aggregator.address().to_string();
@@ -207,10 +207,10 @@ fn two_agencies_share_an_authority_and_a_broken_list_cuts_off_one() {
     let checked = federation.aggregator.call(&["check-config"]);
     assert!(checked.stderr.contains("north cannot connect"), "{}", checked.stderr);
     assert!(checked.stderr.contains("must be PEM"), "{}", checked.stderr);
-    // The service's unit asks before each start.
+    // The systemd unit runs this check before each start.
     checked.ok();
 
-    // Nor does it keep the service from starting, for the others.
+    // The invalid list does not prevent the service from starting for the other agencies.
     assert_eq!(federation.aggregator.terminate(), Some(0));
     federation.aggregator.serve();
     assert_eq!(try_connect(&federation.aggregator, &east), None);

@@ -11,7 +11,7 @@ use crate::identity::help::{configured, federation, serial, try_connect, wait_fo
 fn nodes_and_the_service_renew_by_themselves_while_jobs_run() {
     let agencies = ["north", "east", "south"];
     let mut federation = configured(&agencies, |_, text| Some(text.replace("\"30d\"", "\"20s\"")));
-    // Late, so that the job lasts and leaves the processor to others.
+    // Add latency, so that the job runs long enough while using little processor time.
     let (url, line) = (federation.aggregator.url(), LossyLine::to(federation.aggregator.address()));
     line.delay(Duration::from_millis(40));
     federation.node("south").edit("node.toml", |text| text.replace(&url, &line.url()));
@@ -25,7 +25,7 @@ fn nodes_and_the_service_renew_by_themselves_while_jobs_run() {
     wait_for("every node has a fresh certificate", || {
         federation.nodes.iter().zip(&first).all(|(node, old)| serial(node) != *old)
     });
-    // The session is made again with it, and the job does not care.
+    // The nodes reconnect with their new certificates, and the job is unaffected.
     for node in &mut federation.nodes {
         node.process()
             .wait_for_log("reconnecting with the fresh certificate", tributary_tests::SOON);
@@ -72,7 +72,7 @@ fn an_operator_renews_by_hand_with_the_certificate_or_with_a_token() {
     assert_eq!(serial(node), second);
     renew(&federation.aggregator.token("north")).ok();
     assert_ne!(serial(node), second);
-    // What was there before is refused now, and what the agency signs with is the same.
+    // The old certificate is now rejected, and the agency's signing key is unchanged.
     assert_eq!(node.call(&["fingerprint"]).ok(), key);
     let list = federation.aggregator.call(&["certificate", "list"]).ok();
     for old in [first, second] {

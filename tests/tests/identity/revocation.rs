@@ -1,5 +1,5 @@
-//! What is revoked is cut off: a stolen certificate, with everything that came of it, and a whole agency. Only a new
-//! token lets somebody back, and nothing old lives again.
+//! Tests of revoking a stolen certificate, with all certificates derived from it, and a whole agency. Only a new token
+//! restores access, and old credentials stay invalid.
 
 use tributary_tests::{Federation, Node, SOON};
 use tributary_transport::{ClientOptions, NodeCredentials, TransportError, connect, renew};
@@ -11,7 +11,7 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     let mut federation = federation(&["north", "east"]);
     federation.serve_nodes();
     let stolen = NodeCredentials::load(federation.nodes[0].dir()).unwrap();
-    // The thief renews before anybody notices.
+    // The thief renews the certificate before the theft is noticed.
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let renewed = runtime.block_on(async {
         let options = ClientOptions::default();
@@ -33,7 +33,7 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     assert_eq!(try_connect(&federation.aggregator, &renewed), refused);
     assert_eq!(federation.nodes[0].terminate(), Some(0));
 
-    // The agency comes back with a token; neither old certificate does.
+    // The agency re-enrols with a token; both old certificates stay revoked.
     let file = federation.root().join("token");
     std::fs::write(&file, federation.aggregator.token("north")).unwrap();
     federation.nodes[0].call(&["renew", "--token-file", file.to_str().unwrap()]).ok();
@@ -47,7 +47,7 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     // The other agency has not noticed anything, until it is revoked itself.
     assert!(federation.nodes[1].process().ended().is_none());
     revoke_the_east_and_let_it_back(&mut federation);
-    // Nor do the certificates live again after the service was restarted.
+    // The certificates stay revoked after a restart of the service.
     assert_eq!(federation.aggregator.terminate(), Some(0));
     federation.aggregator.serve();
     assert_eq!(try_connect(&federation.aggregator, &renewed), refused);
@@ -55,14 +55,14 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     assert_eq!(try_connect(&federation.aggregator, &present), None);
 }
 
-/// Revokes a whole agency: a new token lets it back, and none from before.
+/// Revokes a whole agency. A new token readmits it, and earlier tokens do not.
 fn revoke_the_east_and_let_it_back(federation: &mut Federation) {
     federation.aggregator.call(&["node", "revoke", "nobody"]).refused(&["nobody", "node list"]);
     let unused = federation.aggregator.token("east");
     federation.aggregator.call(&["node", "revoke", "east"]).ok();
     // Its live session is closed, and it is told why when it comes back.
     let east = federation.node("east");
-    east.process().wait_for_log("is revoked; talk to the people who run the aggregator", SOON);
+    east.process().wait_for_log("is revoked; ask an operator of the aggregator for a new token", SOON);
     assert_eq!(east.terminate(), Some(0));
     let list = federation.aggregator.call(&["node", "list"]).ok();
     let revoked = |line: &str| line.starts_with("east") && line.contains("revoked");

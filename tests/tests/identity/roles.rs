@@ -1,4 +1,4 @@
-//! People with a role, from their own machines: what each may do, and that nobody else does it.
+//! Tests of remote users' roles and of the permissions that each role grants.
 
 use tributary_tests::{Evidence, Job, Node, contents};
 
@@ -16,7 +16,7 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     let olga = person(aggregator, &root, "operator", "olga");
     let carl = person(aggregator, &root, "auditor", "carl");
 
-    // The researcher submits, follows and takes the model.
+    // The researcher submits a job, follows it and downloads the model.
     let file = root.join("job.toml");
     std::fs::write(&file, Job::new(agencies, 3).to_toml()).unwrap();
     let file = file.to_str().unwrap();
@@ -32,7 +32,7 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     let local = root.join("local.safetensors");
     aggregator.call(&["model", "export", &id, "--out", local.to_str().unwrap()]).ok();
     assert_eq!(std::fs::read(model).unwrap(), std::fs::read(&local).unwrap());
-    // Where it comes from is told to everybody with a role, who has only its file, too.
+    // Any user with a role can look up the model's lineage, even from the model file alone.
     let said = elsewhere(&carl, &["lineage", model]).ok();
     for words in [id.as_str(), "researcher/ada on ", "north/", "is as it was given out"] {
         assert!(said.contains(words), "{words}: {said}");
@@ -45,7 +45,7 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     let release = ["model", "release", &id, "--out", other.to_str().unwrap()];
     elsewhere(&carl, &release).refused(&["FetchRelease is for", "auditor/carl"]);
 
-    // The auditor takes the evidence, byte for byte what the aggregator would export.
+    // The auditor downloads the evidence, byte for byte what the aggregator would export.
     let out = root.join("audited");
     elsewhere(&carl, &["job", "export", &id, "--out", out.to_str().unwrap()]).ok();
     Evidence::read(&out);
@@ -55,7 +55,7 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     };
     assert_eq!(relative(&out), relative(&federation.export(&id)));
 
-    // What others may not.
+    // Actions that the other roles may not perform.
     let nowhere = root.join("nowhere");
     let nowhere = nowhere.to_str().unwrap();
     let evidence = ["job", "export", &id, "--out", nowhere];
@@ -75,7 +75,7 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     std::fs::copy(ada.join("identity.toml"), as_node.join("identity.toml")).unwrap();
     elsewhere(&as_node, &["job", "list"]).refused(&["ListJobs is for", "north", "an agency"]);
 
-    // A researcher ends own jobs, an operator any.
+    // A researcher can cancel only their own jobs; an operator can cancel any job.
     std::fs::write(file, Job::new(["north", "east", "west"], 3).to_toml()).unwrap();
     let first = elsewhere(&ada, &["job", "submit", file]).last_line();
     let second = elsewhere(&ada, &["job", "submit", file]).last_line();
@@ -94,7 +94,7 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     assert_eq!(aggregator.status(&second)["reason"], "cancelled by operator/olga");
     elsewhere(&ada, &["job", "status", "toy-0"]).refused(&["no job toy-0", "job list"]);
 
-    // With the access go the jobs, and whoever has the name next has no part in them.
+    // Revoking access ends the user's jobs, and a later user with the same name does not own them.
     let left = elsewhere(&bob, &["job", "submit", file]).last_line();
     let revoked = elsewhere(&olga, &["role", "revoke", "researcher/bob"]).ok();
     assert!(revoked.contains("jobs that have ended") && revoked.contains(&left), "{revoked}");
@@ -102,14 +102,14 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     assert!(reason.as_str().unwrap().contains("researcher/bob, who had submitted it"), "{reason}");
     let again = ["role", "token", "--role", "researcher", "--name", "bob"];
     let token = elsewhere(&olga, &again);
-    assert!(token.stderr.contains("begins anew"), "{token:?}");
+    assert!(token.stderr.contains("starts afresh"), "{token:?}");
     let next = root.join("bob-2");
     try_person(aggregator, &next, &token.last_line()).ok();
     elsewhere(&next, &["job", "retire", &left]).refused(&["researcher/bob (revoked "]);
     std::fs::write(file, "agencies = [").unwrap();
     elsewhere(&ada, &["job", "submit", file]).refused(&["job.toml"]);
 
-    // The operator lets an agency in and out.
+    // The operator can enrol and revoke an agency.
     let token = elsewhere(&olga, &["enrol", "token", "--agency", "west"]).last_line();
     let west = Node::new("west", &root);
     west.try_enrol(&aggregator.url(), &token).ok();
@@ -117,7 +117,7 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     elsewhere(&olga, &["node", "revoke", "west"]).ok();
     let list = elsewhere(&carl, &["agency", "list"]).ok();
     assert!(list.lines().any(|l| l.starts_with("west") && l.contains("revoked")), "{list}");
-    // But makes no operator, and loses the role when it is taken.
+    // An operator cannot create operators, and loses access when the role is revoked.
     let role = ["role", "token", "--role", "operator", "--name", "eve"];
     elsewhere(&olga, &role).refused(&["own machine", "aggregator role token"]);
     let token = elsewhere(&olga, &["role", "token", "--role", "auditor", "--name", "eve"]);
@@ -144,7 +144,7 @@ fn a_token_is_for_one_kind_of_member() {
     node.try_enrol(&aggregator.url(), &token).refused(&["auditor/ada", "aggregator connect"]);
     let folder = root.join("ada");
     try_person(aggregator, &folder, &token).ok();
-    try_person(aggregator, &folder, &token).refused(&["identity already", "nothing was changed"]);
+    try_person(aggregator, &folder, &token).refused(&["already holds an identity", "nothing was changed"]);
     try_person(aggregator, &root.join("z"), &token).refused(&["used already"]);
     aggregator
         .call(&["role", "token", "--role", "king", "--name", "ada"])

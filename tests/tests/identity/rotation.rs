@@ -1,4 +1,4 @@
-//! Another certificate authority while a job runs: nobody has to be telephoned.
+//! Tests that the certificate authority can be rotated during a job without manual steps at the agencies.
 
 use tributary_tests::{Node, SOON};
 use tributary_transport::NodeCredentials;
@@ -21,26 +21,26 @@ fn the_authority_is_replaced_while_a_federation_works() {
     federation.aggregator.call(&["ca", "retire"]).refused(&["ca rotate"]);
     federation.aggregator.call(&["ca", "rotate"]).ok();
     federation.aggregator.call(&["ca", "rotate"]).refused(&["already", "ca retire"]);
-    federation.aggregator.process().wait_for_log("certificates taken over", SOON);
-    // Tokens from before are still good, and whoever comes now gets to know both.
+    federation.aggregator.process().wait_for_log("certificates reloaded", SOON);
+    // Earlier tokens remain valid, and new members learn both authorities.
     let west = Node::new("west", &root);
     west.enrol(&federation.aggregator);
     look_often(&west);
     let both = NodeCredentials::load(west.dir()).unwrap();
     assert_eq!(both.authorities().unwrap().len(), 2);
-    // That node is not running, so it has not said what it trusts.
+    // That node is not running, so it has not reported which authorities it trusts.
     federation.aggregator.call(&["ca", "retire"]).refused(&["not ready", "west", "ca status"]);
     federation.aggregator.call(&["node", "revoke", "west"]).ok();
 
     let status = || federation.aggregator.call(&["ca", "status"]).ok();
     wait_for("every agency is ready", || status().contains("every agency is ready"));
     assert!(status().contains("researcher/ada"), "people are named, too: {}", status());
-    // The person's next command takes the new authority over.
+    // The user's next command adopts the new authority.
     crate::identity::help::elsewhere(&ada, &["job", "list"]).ok();
     crate::identity::help::elsewhere(&ada, &["job", "list"]).ok();
     assert!(!status().contains("researcher/ada"), "{}", status());
 
-    // One command is enough for a certificate, and brings the authority along.
+    // One command renews the certificate and also fetches the new authority.
     crate::identity::help::elsewhere(&bob, &["job", "list"]).ok();
     let retired = federation.aggregator.call(&["ca", "retire"]).ok();
     assert!(!retired.contains("new token"), "{retired}");
@@ -48,7 +48,7 @@ fn the_authority_is_replaced_while_a_federation_works() {
         try_connect(&federation.aggregator, &old).is_some()
     });
     federation.aggregator.cut_short(&job);
-    // Everybody works on under the new one alone: also from a new start.
+    // All members keep working under the new authority alone, also after a restart.
     for who in [&ada, &bob] {
         crate::identity::help::elsewhere(who, &["job", "list"]).ok();
     }

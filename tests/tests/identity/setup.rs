@@ -163,7 +163,7 @@ fn an_interrupted_set_up_goes_on_and_a_bad_invitation_loses_nothing() {
     expect_words(
         "invite",
         &again,
-        &["a is enrolled already", "./b.invitation\n", "c.invitation is kept"],
+        &["a is already enrolled", "./b.invitation\n", "c.invitation is kept"],
     );
     scene.setup("b", "b", "").ok();
 }
@@ -185,7 +185,7 @@ fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned()
         .run(&format!("tributary node peers pin --data-dir a {early}"))
         .refused(&["nothing was pinned", "3 agencies now"]);
 
-    // The example policy has neither this dataset, nor its steward, nor questions.
+    // The example policy has neither this dataset, nor its steward, nor queries.
     scene.run("tributary node policy example > a/policy.toml").ok();
     let problems = scene.problems("node", "a");
     let checks: Vec<&str> = problems.iter().map(|(check, _)| check.as_str()).collect();

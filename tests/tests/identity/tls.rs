@@ -1,11 +1,11 @@
-//! What the port speaks, seen by another implementation of TLS: `openssl s_client`.
+//! Checks the aggregator's TLS settings with an independent implementation, `openssl s_client`.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
 
 use tributary_tests::Aggregator;
 
-/// What `openssl s_client` says, and whether it got through; `None` without openssl.
+/// Returns whether `openssl s_client` connected, and its output, or `None` without openssl.
 fn s_client(aggregator: &Aggregator, args: &[&str]) -> Option<(bool, String)> {
     let ca = aggregator.dir().join("ca.pem");
     let mut command = Command::new("openssl");
@@ -34,7 +34,7 @@ fn tls_1_3_alone_with_a_post_quantum_key_exchange() {
         println!("skipped: there is no openssl");
         return;
     };
-    // The control: it gets in, verifies the chain, and speaks HTTP/2.
+    // Positive control: the client connects, verifies the chain and negotiates HTTP/2.
     assert!(through && said.contains("Verify return code: 0 (ok)"), "{said}");
     assert!(said.contains("TLSv1.3") && said.contains("ALPN protocol: h2"), "{said}");
     for older in ["-tls1_2", "-tls1_1"] {
@@ -47,7 +47,7 @@ fn tls_1_3_alone_with_a_post_quantum_key_exchange() {
     let hybrid = s_client(&aggregator, &["-tls1_3", "-groups", "X25519MLKEM768"]).unwrap();
     match hybrid {
         (true, said) => assert!(said.contains("X25519MLKEM768"), "{said}"),
-        // An openssl older than 3.5 does not know the name and connects to nobody.
+        // OpenSSL before 3.5 does not know this group and does not connect.
         (false, said) if said.contains("group") && !said.contains("CONNECTED") => {
             println!("skipped: this openssl does not know X25519MLKEM768");
         }

@@ -1,4 +1,5 @@
-//! `[[follow]]` at both daemons, with servers by other authors, and by the settings and commands of the guide.
+//! Tests of both daemons' notifications (`[[follow]]`) against third-party servers, with the guide's settings and
+//! commands.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -16,7 +17,7 @@ use tributary_tests::{Federation, Node, SOON, eventually};
 use self::servers::Servers;
 use crate::observe::{free, get};
 
-/// What chat tools, mail programs and shells would act on.
+/// Text that chat tools, mail programs and shells would interpret unless it is escaped.
 const ACTIVE: &str = "<!channel> @all [see](there) =?utf-8?q?=0D=0ABcc:_x?= $(id)";
 
 /// The guide's code fences of a language.
@@ -27,7 +28,7 @@ fn fences(language: &str) -> Vec<String> {
         .collect()
 }
 
-/// The guide's targets, at the servers of the test.
+/// Returns the guide's notification targets, pointed at the test's servers.
 fn of_guide(servers: &Servers) -> String {
     let at = servers.file("").display().to_string();
     let targets = fences("toml")[0]
@@ -98,7 +99,7 @@ fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_v
     federation
         .aggregator
         .process()
-        .wait_for_log("follow: signed is not told yet: it answers 503", SOON);
+        .wait_for_log("follow: delivery to signed failed: it answers 503", SOON);
     servers.said("central-file", &["agency-away"]);
     federation.aggregator.kill();
     fs::rename(servers.file("central-file"), servers.file("central-file.1")).unwrap();
@@ -108,12 +109,12 @@ fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_v
     assert!(tried.len() == 2 && tried.iter().all(|notice| *notice == told[0]), "{tried:?}");
     assert_eq!(servers.read("chat.jsonl"), "", "no redirect is followed");
 
-    // One node as the guide has it.
+    // Configure one node as the guide describes.
     let key = federation.nodes[0].ask_for_approval();
     federation.nodes[0].edit("node.toml", |text| format!("{text}\n{}", of_guide(&servers)));
     let said = run(&fences("sh")[0], &federation.nodes[0], &servers);
-    assert_eq!(said.matches("has taken a test notice").count(), 3, "{said}");
-    servers.heard("mail.jsonl", &["stewards@example.gov", "notices arrive here"]);
+    assert_eq!(said.matches("accepted a test notification").count(), 3, "{said}");
+    servers.heard("mail.jsonl", &["stewards@example.gov", "notifications arrive here"]);
     federation.nodes[0].serve_with(&[("SSL_CERT_FILE", servers.file("ca.pem").to_str().unwrap())]);
     federation.nodes[1..].iter_mut().for_each(Node::serve);
     let (north, aggregator) = (&federation.nodes[0], &federation.aggregator);
@@ -126,7 +127,7 @@ fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_v
     servers.said("texts", &[&format!("tcp tributary-aggregator ended: job {job} is done")]);
     servers.heard("chat.jsonl", &["\"ended\"", &hash]);
 
-    // Others' words.
+    // Untrusted text from other parties.
     north.call(&["dataset", "withdraw", "--name", "toy", "--reason", ACTIVE, "--yes"]).ok();
     let chat = servers.heard("chat.jsonl", &["\"withdrawn\""]).pop().unwrap();
     let text = chat["text"].as_str().unwrap();
@@ -143,7 +144,7 @@ fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_v
     );
     servers.heard("signed.jsonl", &["north has withdrawn toy"]);
 
-    // A job that fails with its researcher's access, which the hub never sees.
+    // A job that fails because its researcher's access is revoked, and which the hub never sees.
     let token =
         aggregator.call(&["role", "token", "--role", "researcher", "--name", "ada"]).last_line();
     tributary_files::save(&servers.file("ada.token"), token.as_bytes(), true).unwrap();
@@ -199,7 +200,7 @@ fn an_open_key_of_the_portal_is_named(federation: &Federation, settings: &str, s
     }
 }
 
-/// Nor a password over a connection that was to be encrypted and is not.
+/// Also checks that no password is sent over a connection that should be encrypted but is not.
 fn nothing_goes_to_a_server_that_is_not_trusted(
     federation: &Federation,
     settings: &str,
@@ -242,7 +243,7 @@ fn nothing_goes_to_a_server_that_is_not_trusted(
         ("password", "535"),
         ("gone", "gone"),
     ] {
-        let line = said.lines().find_map(|line| line.split_once(&format!("{name} is not told")));
+        let line = said.lines().find_map(|line| line.split_once(&format!("{name} was not notified")));
         assert!(line.is_some_and(|(_, rest)| rest.contains(why)), "{name}: {said}");
     }
     assert!(!said.contains("sesame") && !said.contains("/chat/"), "{said}");
@@ -271,7 +272,7 @@ fn copies_are_the_record(federation: &Federation, servers: &Servers) {
     assert!(last["sequence"].as_u64() > Some(10), "{last}");
     let said = run(&fences("sh")[1], north, servers);
     assert!(
-        said.contains("copy.jsonl holds") && said.contains("the beginning of this node's record"),
+        said.contains("copy.jsonl holds") && said.contains("the beginning of this node's audit log"),
         "{said}"
     );
 }

@@ -1,4 +1,4 @@
-//! Those who are told, all on the loopback or in a folder of the test: rsyslog, and `tests/python/notices.py`.
+//! Notification receivers, on loopback or in a test folder: rsyslog and `tests/python/notices.py`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::observe::free;
 
 const RSYSLOG: &str = "/usr/sbin/rsyslogd";
 
-/// They end when this is dropped.
+/// The running servers, which stop when this value is dropped.
 pub struct Servers {
     ports: Value,
     _processes: [Process; 2],
@@ -20,7 +20,7 @@ pub struct Servers {
 }
 
 impl Servers {
-    /// `rule` is what the guide tells rsyslog. Nothing where a program is missing.
+    /// Starts the servers with the guide's rsyslog `rule`. Returns `None` if a program is missing.
     pub fn start(rule: &str) -> Option<Self> {
         let modules = fs::read_dir("/usr/lib").unwrap().map(|folder| folder.unwrap().path());
         let mut modules = modules.map(|folder| folder.join("rsyslog/lmnsd_gtls.so"));
@@ -75,7 +75,7 @@ impl Servers {
         Some(Self { ports, _processes: [script, rsyslog], folder })
     }
 
-    /// `127.0.0.1:PORT`.
+    /// Returns a server's address as `127.0.0.1:PORT`.
     pub fn at(&self, server: &str) -> String {
         format!("127.0.0.1:{}", self.ports[server].as_u64().unwrap())
     }
@@ -88,13 +88,13 @@ impl Servers {
         fs::read_to_string(self.file(name)).unwrap_or_default()
     }
 
-    /// The JSON lines of a file, once one of them has all these words.
+    /// Waits until a line of the file contains all of `words`, and returns the file's JSON lines.
     #[track_caller]
     pub fn heard(&self, name: &str, words: &[&str]) -> Vec<Value> {
         self.said(name, words).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
-    /// A file, once one of its lines has all these words.
+    /// Waits until a line of the file contains all of `words`, and returns the file's text.
     #[track_caller]
     pub fn said(&self, name: &str, words: &[&str]) -> String {
         eventually(&format!("{name} has {words:?}"), SOON, || {

@@ -1,5 +1,4 @@
-//! Figures by group of people, without noise, against another library that has all records in one table: fairlearn, in
-//! Python.
+//! Compares noiseless fairness metrics with those that fairlearn computes on the pooled data.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -14,14 +13,14 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
 use tributary_tests::{python, root};
 
-/// What the job of `states.toml` says otherwise here. Without noise no agency's own numbers may be asked for.
+/// Changes to the job of `states.toml`. Without noise, a job may not request per-agency statistics.
 const CHANGES: [(&str, &str); 3] = [
     ("mode = \"record\"\nepsilon = 2.0", "mode = \"none\""),
     ("attribution = true\n", ""),
     ("\"male\"] }]\n", "\"male\"] }, { column = \"age\", edges = [30, 50] }]\n"),
 ];
 
-/// A whole simulation.
+/// Timeout for a whole simulation.
 const LIMIT: Duration = Duration::from_secs(300);
 
 #[test]

@@ -1,5 +1,5 @@
-//! How much noise it saves to pay for dropouts and retries only when they happen, with every epsilon recomputed by
-//! dp-accounting where `recompute_statement` has it.
+//! Measures the noise saved by charging for dropouts and retries only when they occur. Every epsilon is recomputed with
+//! dp-accounting if it is available.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

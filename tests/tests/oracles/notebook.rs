@@ -13,7 +13,7 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call_within;
 use tributary_tests::{python, root};
 
-/// Some short simulations, on a machine that is busy with others.
+/// Timeout for a few short simulations on a busy machine.
 const LIMIT: Duration = Duration::from_secs(300);
 
 #[test]
@@ -22,7 +22,7 @@ fn python_runs_simulations_and_sweeps() {
     check(&scripts, ("pandas, matplotlib", "results.txt"));
 }
 
-/// What tests with other libraries import, and the file that installs it.
+/// The modules that the interoperability tests import, and their requirements file.
 const INTEROP: (&str, &str) = ("xgboost, shap, sklearn, pandas, polars, pyarrow", "interop.txt");
 
 #[test]
@@ -35,7 +35,7 @@ fn fit_takes_the_tables_of_other_libraries() {
     check(&["test_frames.py"], INTEROP);
 }
 
-/// What the tests of file formats import, and the file that installs it.
+/// The modules that the file format tests import, and their requirements file.
 pub const FILES: (&str, &str) = ("pandas, openpyxl, xlsxwriter, pyreadstat, pyarrow", "files.txt");
 
 #[test]

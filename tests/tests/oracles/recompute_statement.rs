@@ -44,7 +44,7 @@ fn find_python() -> Result<PathBuf, String> {
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     fs::create_dir_all(temporary).map_err(|error| error.to_string())?;
-    // Several test programs may come here at once.
+    // Several test programs may run this concurrently.
     let lock = File::create(temporary.join("accounting-venv.lock")).map_err(|e| e.to_string())?;
     lock.lock().map_err(|error| error.to_string())?;
     let home = temporary.join("accounting-venv");
@@ -148,7 +148,7 @@ fn another_accountant_agrees_within_one_per_cent() {
     }
     let statement = statement(None, Accountant::Losses);
 
-    // A number that is 2 % too good is seen, for each adversary.
+    // An epsilon that is understated by 2 % is detected for each adversary.
     for i in 0..4 {
         let mut lie = statement.clone();
         let claim = &mut lie.claims.as_mut().unwrap().adversaries[i];

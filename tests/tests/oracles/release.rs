@@ -1,4 +1,4 @@
-//! Signed releases: what a person sees who verifies one, and what the checkers of its forms say.
+//! Tests of signed releases: the output of verification, and acceptance by each format's reference validator.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -20,10 +20,10 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
 use tributary_tests::{python, root};
 
-/// What the script imports, one package of the requirements each.
+/// The modules that the script imports, one per required package.
 const MODULES: &str = "cyclonedx, in_toto_attestation, model_signing, prov, securesystemslib";
 
-/// A whole simulation of the toy job.
+/// Timeout for a simulation of the toy job.
 const LIMIT: Duration = Duration::from_secs(600);
 
 fn simulate(arguments: &[&str]) -> Command {
@@ -54,7 +54,7 @@ fn whoever_verifies_a_release_sees_where_it_comes_from_or_what_is_wrong() {
     call(simulate(&["verify"]).arg(empty.path())).refused(&["manifest.json is missing"]);
 }
 
-/// Those who made the forms judge them. What they stand on takes minutes to install.
+/// Uses the formats' reference validators, whose dependencies take minutes to install.
 #[test]
 fn the_checkers_of_its_forms_accept_a_release() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {

@@ -1,4 +1,4 @@
-//! Released trees in XGBoost, which has to say what we say.
+//! Checks that released trees give the same predictions in XGBoost.
 
 use std::path::Path;
 use std::process::Command;

@@ -17,7 +17,7 @@ use super::asking::{CARD, job_of};
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 const FORMULA: &str = "x1 ~ kind";
 
-/// Publishes a card and allows questions. `keys` are further lines of the policy.
+/// Publishes a card and allows queries. `keys` are further lines of the policy.
 fn prepare(node: &Node, keys: &str) {
     let file = node.dir().join("card.toml");
     std::fs::write(&file, CARD.replace("min = -2, max = 2", "min = -8, max = 8")).unwrap();

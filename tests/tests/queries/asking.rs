@@ -1,5 +1,5 @@
-//! A researcher asks real agencies a question in SQL: each pays once, one that does not allow it is left out, and anybody
-//! can check the answer.
+//! Tests of SQL queries at real agencies: each is charged once, one whose policy forbids the query is left out, and the
+//! answer can be verified.
 
 #![allow(clippy::unwrap_used)]
 
@@ -30,7 +30,7 @@ number = { min = -2, max = 2 }
 category = { values = ["red", "green", "blue"] }
 "#;
 
-/// Questions that nobody is asked about.
+/// Policy section that approves queries automatically.
 const AUTOMATIC: &str = r#"
 [approval.auto]
 datasets = ["toy"]
@@ -40,7 +40,7 @@ max_epsilon = 0.5
 max_rounds = 1
 "#;
 
-/// Publishes a card, and lets questions pass by themselves, or none at all.
+/// Publishes a dataset card, and either approves queries automatically or forbids them.
 fn prepare(node: &Node, allows: bool) {
     let file = node.dir().join("card.toml");
     std::fs::write(&file, CARD).unwrap();
@@ -59,7 +59,7 @@ fn prepare(node: &Node, allows: bool) {
     });
 }
 
-/// Rows of each kind and their sum of x1, in the tables of the first so many agencies.
+/// Returns the row count and the sum of `x1` per kind, over the first `agencies` tables.
 fn truth(agencies: u64) -> BTreeMap<String, (f64, f64)> {
     let mut kinds: BTreeMap<String, (f64, f64)> = BTreeMap::new();
     for seed in 0..agencies {
@@ -89,7 +89,7 @@ fn agencies_answer_a_question_and_are_charged_once() {
     let ada = person(&federation.aggregator, &root, "researcher", "ada");
     let ask = |more: &[&str]| elsewhere(&ada, &[&["query", QUESTION][..], more].concat());
 
-    // Cards and sessions are there a moment after the nodes.
+    // Dataset cards and sessions appear shortly after the nodes start.
     let plan = eventually("everybody can be asked", SOON, || {
         let Outcome { code, stdout, stderr, .. } = ask(&["--plan"]);
         let complete = code == Some(0) && !stderr.contains("without");
@@ -110,12 +110,12 @@ fn agencies_answer_a_question_and_are_charged_once() {
         for (name, exact) in [("n", count), ("x", sum / count)] {
             let number = |end: &str| row[format!("{name}{end}")].as_f64().unwrap();
             let half = (number("_high") - number("_low")) / 2.0;
-            // An interval fails once in twenty times, three of them never.
+            // A 95 % interval misses once in twenty times, so allow three times its width.
             assert!((number("") - exact).abs() < 3.0 * half, "{name} is {exact}: {row}");
         }
     }
 
-    // Everybody who is in it has paid, and says so; the answer itself can be checked.
+    // Every participating agency has recorded a charge, and the answer can be verified.
     let job = job_of(&said);
     for node in &federation.nodes {
         let spent = node.settled_budget("toy")["spent"].as_f64().unwrap();
@@ -126,7 +126,7 @@ fn agencies_answer_a_question_and_are_charged_once() {
     }
     verify(&federation.export(&job));
 
-    // The same again comes from the store, for others as well.
+    // A repeated query is answered from the store, also for other users.
     let bob = person(&federation.aggregator, &root, "researcher", "bob");
     let again = elsewhere(&bob, &["query", "--format", "json", QUESTION]);
     expect_words("again", &again.stderr, &[&job, "the stored answer", "--again"]);
@@ -159,5 +159,5 @@ fn a_question_that_cannot_be_asked_says_why() {
         let said = ask("SELECT COUNT(*) FROM toy").stderr;
         if few.iter().all(|part| said.contains(part)) { Ok(()) } else { Err(said) }
     });
-    ask("SELECT COUNT(*) FROM tay").refused(&["no agency has a dataset tay; is toy meant?"]);
+    ask("SELECT COUNT(*) FROM tay").refused(&["no agency has a dataset tay; did you mean toy?"]);
 }

@@ -1,4 +1,4 @@
-//! The catalogue: agencies say what their datasets are about, and researchers find them.
+//! Tests of the catalogue: agencies publish dataset cards, and researchers search them.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -13,7 +13,7 @@ use tributary_tests::{Federation, SOON, eventually, python};
 
 use crate::identity::help::{elsewhere, person};
 
-/// What a steward writes over the form that `--new` prints.
+/// A steward's edits to the template that `--new` prints.
 const FILLED: [(&str, &str); 6] = [
     ("title = \"\"", "title = \"Made-up visits\""),
     ("description = \"\"", "description = \"Records that a test has drawn.\""),
@@ -33,7 +33,7 @@ fn a_researcher_finds_what_a_steward_has_written() {
         node.serve();
         node.wait_for_session();
     }
-    // Earlier software knows no cards.
+    // Older software does not support dataset cards.
     let west = RawSession::welcomed(&federation.aggregator.url(), federation.nodes[2].dir());
     let Federation { aggregator, nodes, .. } = &federation;
     let ada = person(aggregator, federation.root(), "researcher", "ada");
@@ -67,7 +67,7 @@ fn a_researcher_finds_what_a_steward_has_written() {
     fs::write(&file, &text).unwrap();
     assert!(card(&["--set", path]).ok().contains("toy: card 1 is published"));
 
-    // The running node has told it, and who has none is still there.
+    // The running node has published its card, and agencies without one are still listed.
     until("delay", "toy  1 agency, 300 records: Made-up visits\n");
     until("delay", "  columns   x1 (min, -4 to 4)\n");
     until("", "toy  3 agencies, 900 records: Made-up visits\n");
@@ -83,7 +83,7 @@ fn a_researcher_finds_what_a_steward_has_written() {
             .contains("300 records declared; the agency has published no card")
     );
     show("west/toy", "croissant").refused(&["no card"]);
-    show("north/none", "text").refused(&["north has no dataset none on offer"]);
+    show("north/none", "text").refused(&["north does not offer a dataset none"]);
     let whole: Value = serde_json::from_str(&show("north/toy", "json").ok()).unwrap();
     assert_eq!(whole["card"]["facts"]["records"], 300);
     assert_eq!(whole["signature"].as_str().map(str::len), Some(128));
@@ -99,7 +99,7 @@ fn a_researcher_finds_what_a_steward_has_written() {
     fs::write(&croissant, show("north/toy", "croissant").ok()).unwrap();
     is_croissant(&croissant);
 
-    // What is taken back is gone.
+    // A withdrawn card disappears.
     card(&["--withdraw"]).ok();
     until("toy", "toy  3 agencies, 900 records: no card\n");
     north.call(&["dataset", "retire", "--name", "toy"]).ok();
@@ -109,7 +109,7 @@ fn a_researcher_finds_what_a_steward_has_written() {
     drop(west);
 }
 
-/// Validates a catalogue by the schema of DCAT-US, which lies beside the repository or nowhere.
+/// Validates a catalogue against the DCAT-US schema, if that is present beside the repository.
 fn is_dcat(file: &Path) {
     let schema = tributary_tests::root().join("../shared/reference/dcat-us-3.0");
     if !schema.is_dir() {
@@ -124,7 +124,7 @@ fn is_dcat(file: &Path) {
     call(Command::new(python).arg(script).arg(schema).arg(file)).ok();
 }
 
-/// Reads a description with the reference library of Croissant. What it stands on takes minutes to install.
+/// Reads a description with the reference library of Croissant. Its dependencies take minutes to install.
 fn is_croissant(file: &Path) {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         println!("skipped: long; `cargo xtask test --all` runs it");

@@ -1,4 +1,4 @@
-//! The catalogue and SQL questions with real daemons.
+//! The catalogue and SQL queries with real daemons.
 
 mod analyses;
 mod asking;

@@ -1,4 +1,4 @@
-//! A PostgreSQL dataset by the commands that operators use, behind PgBouncer.
+//! Tests a PostgreSQL dataset behind PgBouncer through the operator's commands.
 
 #![cfg(unix)]
 
@@ -55,7 +55,7 @@ fn the_file_alone_says_what_is_read_and_it_is_read_once() {
     let pooled = write("a.toml", "transaction", POOL_PORT, "SELECT id, dose FROM t");
     let before = server.begun();
     assert!(add("a", &pooled).ok().contains("a: 200 records"), "of the schema that is public");
-    // It is counted and compared with the table that the node has already.
+    // The dataset is counted and compared with the node's existing table.
     assert_eq!(server.begun(), before + 1);
     // One start each: the new dataset and the one that it is compared with.
     let other = write("b.toml", "", 5432, "SELECT id, dose + 1 AS dose FROM t");

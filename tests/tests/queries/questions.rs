@@ -1,4 +1,4 @@
-//! Questions in SQL without noise against another engine that has all rows in one table: DuckDB, in Python.
+//! Compares noiseless SQL queries with DuckDB on the pooled data.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

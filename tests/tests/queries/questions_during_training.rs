@@ -1,5 +1,5 @@
-//! Questions are answered while a job trains, and cost it no attempt; and while another one waits for a data steward. New
-//! data are registered meanwhile, too.
+//! Tests that queries are answered during training without costing it an attempt, and while another query awaits
+//! approval. Datasets can also be registered during a job.
 
 #![allow(clippy::unwrap_used)]
 
@@ -23,7 +23,7 @@ noise_multiplier = 20.0
 answer = { columns = [{ name = "n", formula = { rows = { table = 0 } } }] }
 "#;
 
-/// Three agencies whose policies allow questions, not running yet.
+/// Three agencies whose policies allow queries, not running yet.
 fn enrolled() -> Federation {
     let federation = Federation::enrolled(&["north", "east", "south"]);
     for node in &federation.nodes {
@@ -49,7 +49,7 @@ fn questions_are_answered_between_two_rounds_of_training() {
     aggregator.call(&["job", "cancel", &training]).ok();
     let node = &federation.nodes[0];
     node.settled_budget("toy");
-    // No round of the training was repeated, and each question is one charge.
+    // No training round was repeated, and each query was charged once.
     let charges = node.charges();
     assert!(charges.iter().all(|(_, _, attempt)| *attempt == 0), "{charges:?}");
     let charged = |job: &String| charges.iter().filter(|(other, ..)| other == job).count();
@@ -101,7 +101,7 @@ fn a_dataset_is_registered_beside_a_running_job() {
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     let isle = federation.node("isle");
     isle.settled_budget("toy");
-    // One process has written the book at any time: it is whole, and nothing left twice.
+    // Only one process wrote the budget ledger at a time: it is intact, and no attempt was sent twice.
     let charges = isle.charges();
     let distinct: std::collections::BTreeSet<_> = charges.iter().collect();
     assert_eq!(distinct.len(), charges.len());

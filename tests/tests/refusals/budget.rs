@@ -1,4 +1,4 @@
-//! A dataset's limit holds over all jobs.
+//! Tests that a dataset's privacy budget applies across all jobs.
 
 use tributary_tests::call::expect_words;
 use tributary_tests::table::table;
@@ -9,9 +9,9 @@ fn a_job_beyond_the_datasets_limit_fails_and_names_the_agency() {
     let mut federation = Federation::enrolled(&["north", "east", "south"]);
     for node in &federation.nodes {
         node.write_policy(&["spent", "fresh"], 3);
-        // Only the south is careful.
+        // Only south has a small budget.
         let limit = if node.agency() == "south" { "2.5" } else { "20.0" };
-        // Two tables, not one twice: that would have one budget.
+        // Use two different tables, because identical ones would share a budget.
         for (name, seed) in [("spent", 5), ("fresh", 6)] {
             node.add_dataset(name, &table(seed, 200), &["--epsilon-limit", limit]);
         }
@@ -28,7 +28,7 @@ fn a_job_beyond_the_datasets_limit_fails_and_names_the_agency() {
         let id = federation.aggregator.submit(job);
         federation.aggregator.wait_until_over(&id)
     };
-    // One after the other they fit, until one does not.
+    // Submit jobs until one exceeds the budget.
     let mut before = federation.node("south").budget("spent");
     let mut done = 0;
     let refused = loop {
@@ -46,7 +46,7 @@ fn a_job_beyond_the_datasets_limit_fails_and_names_the_agency() {
     assert!(done > 0, "{refused}");
     let reason = refused["reason"].as_str().unwrap().to_owned();
     expect_words("the job", &reason, &["south refuses the job", "budget-spent"]);
-    // How much is left is the agency's business: the number is in its own log.
+    // The remaining budget is private, so the number appears only in the agency's own log.
     assert!(!reason.contains(char::is_numeric), "{reason}");
     let log = federation.node("south").process();
     for words in ["dataset spent: this job would bring the total", "the limit is 2.500", "so far"] {

@@ -1,4 +1,4 @@
-//! Certificates of somebody else and of yesterday, and a key that others may read.
+//! Tests of foreign and expired certificates, and of a key file that other users can read.
 
 use std::fs;
 use std::path::Path;
@@ -31,7 +31,7 @@ fn a_foreign_or_expired_certificate_does_not_get_in() {
 
     // The aggregator's certificate, too, must come from the authority of our own enrolment.
     NodeCredentials::load(stranger.dir()).unwrap().save(&own).unwrap();
-    // That is the other side's to mend, so the node stays up and keeps trying.
+    // Only the aggregator can fix this, so the node keeps running and retrying.
     federation.nodes[0].serve();
     let process = federation.nodes[0].process();
     process.wait_for_log("does not come from the federation's authority", SOON);
@@ -64,7 +64,7 @@ fn a_key_that_others_may_read_is_not_used() {
     node.call(&["check-config"]).ok();
 }
 
-/// A certificate of this aggregator's own authority, for a key of ours, that ended an hour ago.
+/// Returns credentials from this aggregator's CA that expired an hour ago.
 fn expired(aggregator: &Path, agency: &str) -> NodeCredentials {
     let read = |name: &str| fs::read_to_string(aggregator.join(name)).unwrap();
     let domain = TrustDomain::default();

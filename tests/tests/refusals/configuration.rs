@@ -35,7 +35,7 @@ fn a_node_starts_only_with_a_whole_configuration_and_a_policy() {
     node.call(&["check-config"]).ok();
     node.serve();
     node.wait_for_session();
-    // Two daemons on one budget book would each believe it alone.
+    // Two daemons must not share a budget ledger, since each assumes exclusive access.
     node.try_serve().refused(&[node.dir().to_str().unwrap(), "in use by", "stop the daemon"]);
     node.wait_for_session();
     assert_eq!(node.terminate(), Some(0));
@@ -83,7 +83,7 @@ fn a_job_file_is_checked_when_it_is_submitted() {
         with("epsilon = 1.0", &format!("epsilon = {epsilon}"))
             .refused(&["job.toml", "privacy", "epsilon", rule]);
     }
-    // Positive, but no noise can give it.
+    // This epsilon is positive, but no noise level achieves it.
     with("epsilon = 1.0", "epsilon = 1e-9").refused(&[
         "the job cannot run",
         "privacy",

@@ -1,5 +1,5 @@
-//! The aggregator's disk and clock: full, read-only, damaged, half-written. Each is named with what
-//! to do, and the job goes on when it is mended. What one job cannot store is no other job's trouble.
+//! Tests of a full or read-only disk and of damaged or partly written files at the aggregator. Each fault is reported
+//! with its remedy, and the job resumes after the repair. One job's storage failure does not affect other jobs.
 
 use std::fs;
 use std::path::Path;
@@ -49,7 +49,7 @@ fn on_a_full_disk_the_aggregator_waits_and_the_job_goes_on_by_itself_when_there_
     let folder = format!("state database in {}", dir.display());
     assert!(log.contains(&folder) && log.contains("Free disk space"), "{log}");
     assert!(!log.contains("backup"), "nothing is to be restored: {log}");
-    // Everybody who looks hears the same, and no agency is blamed.
+    // Every status source reports the same cause, and no agency is blamed.
     let (status, page) = crate::observe::get(watched, "/readyz");
     assert!(status.contains("503") && page.contains("disk is full"), "{status} {page}");
     let (_, page) = crate::observe::get(watched, "/metrics");
@@ -64,7 +64,7 @@ fn on_a_full_disk_the_aggregator_waits_and_the_job_goes_on_by_itself_when_there_
     disk.empty();
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 3);
-    // It can be stopped while it waits, and says why it did not end in order.
+    // The service can be stopped while it waits, and reports why it did not shut down cleanly.
     disk.fill();
     stands_still(&mut federation.aggregator, 2);
     assert_eq!(federation.aggregator.terminate(), Some(1));
@@ -80,7 +80,7 @@ fn on_a_full_disk_the_aggregator_waits_and_the_job_goes_on_by_itself_when_there_
     assert!(evidence.rounds.len() as u64 >= round + 3, "no certified round was lost");
 }
 
-/// Stands for whatever the database refuses of one job: a trigger that somebody else has put there.
+/// A database trigger simulates a write failure that affects only one job.
 #[test]
 fn what_one_job_cannot_store_ends_that_job_alone() {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));

@@ -1,4 +1,4 @@
-//! Tokens that enrol nobody, and set-ups that must not be done twice.
+//! Tests of invalid enrolment tokens and of repeated set-up.
 
 use std::fs;
 use std::net::TcpListener;
@@ -22,8 +22,8 @@ fn only_a_fresh_token_of_this_aggregator_enrols() {
     second.try_enrol(&url, &token[..token.len() - 3]).refused(&["damaged", "copy it again"]);
     second.try_enrol(&url, "hunter2").refused(&["trb1_"]);
 
-    // A token of another aggregator names another authority: the node notices before it says
-    // anything, so the token is still good where it belongs.
+    // Another aggregator's token pins another authority. The node detects this before sending the token, which
+    // therefore stays valid.
     let other_root = tempfile::tempdir().unwrap();
     let mut other = Aggregator::init(other_root.path());
     other.serve();
@@ -31,7 +31,7 @@ fn only_a_fresh_token_of_this_aggregator_enrols() {
     second.try_enrol(&url, &foreign).refused(&["authority", "token is for another aggregator"]);
     second.try_enrol(&other.url(), &foreign).ok();
 
-    // What failed before did not spoil the folder, nor the token that follows.
+    // Earlier failures affect neither the data directory nor the next token.
     let third = Node::new("third", root.path());
     third.try_enrol(&url, "hunter2").refused(&[]);
     third.enrol(&aggregator);
@@ -57,7 +57,7 @@ fn the_port_of_the_web_pages_is_named_and_a_proxys_password_stays_secret() {
     set_mode(&file("pages-key.pem"), 0o600);
     aggregator.serve();
     let (north, token) = (Node::new("north", root.path()), aggregator.token("north"));
-    north.try_enrol(&format!("https://{pages}"), &token).refused(&["port of web pages", "7443"]);
+    north.try_enrol(&format!("https://{pages}"), &token).refused(&["port serves web pages", "7443"]);
 
     let proxy = LossyLine::proxy(ProxyRule { authorization: Some("Basic dXNlcjpwYXNz".into()) });
     let (way, at) = (format!("http://user:pass@{}", proxy.address()), root.path().join("token"));
@@ -92,7 +92,7 @@ fn settings_are_all_that_changes(aggregator: &Aggregator, node: &Node, root: &Pa
     for (wrong, word) in [("thread = 1", "thread"), ("agency = \"south\"", "enrolment")] {
         fs::write(&file, wrong).unwrap();
         node.call(&enrol).refused(&[path, word]);
-        // Before the token is looked at.
+        // The settings are validated before the token.
         Node::new("unborn", root).call(&enrol).refused(&[path, word]);
         assert_eq!(contents(node.dir()), before);
     }
@@ -126,12 +126,12 @@ fn setting_up_twice_changes_nothing() {
     node.enrol(&aggregator);
     let before = contents(node.dir());
     let token = aggregator.token("north");
-    node.try_enrol(&aggregator.url(), &token).refused(&["enrolled already", "nothing was changed"]);
+    node.try_enrol(&aggregator.url(), &token).refused(&["already enrolled", "nothing was changed"]);
     assert_eq!(contents(node.dir()), before);
     settings_are_all_that_changes(&aggregator, &node, root.path());
     // The token was not used up by that.
     Node::new("fresh", root.path()).try_enrol(&aggregator.url(), &token).ok();
-    // But it has put another key in the place of north's, which the operator has to hear of.
+    // However, it replaced north's signing key, so the operator must be warned.
     let warning = "north was enrolled already, and has another signing key now";
     aggregator.process().wait_for_log(warning, SOON);
 }

@@ -1,5 +1,5 @@
-//! Whoever can reach the port, and a member that does not stop: connections that say nothing or say it
-//! byte by byte, noise, floods of frames. The job goes on, and the aggregator stays small.
+//! Tests of overload by unauthenticated clients and by a member: idle and slow connections, random bytes and floods of
+//! frames. The job must continue, and the aggregator's memory must stay bounded.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -12,7 +12,7 @@ use tributary_wire::session::{FromNode, Secagg};
 
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
-/// More than the aggregator has places for handshakes.
+/// Number of unauthenticated connections, which exceeds the aggregator's handshake limit.
 const STRANGERS: usize = 200;
 
 /// Handshakes that may be under way from one address.
@@ -35,13 +35,13 @@ fn strangers_that_say_nothing_or_say_it_slowly_hold_nobody_up_and_are_closed() {
             stream
         })
         .collect();
-    // Beyond so many of one address they are not even listened to: the rest of the places is free for
-    // others. Half a handshake later these are gone, too.
+    // Connections beyond the per-address limit are closed at once, which leaves the other handshake slots free. The
+    // half-finished handshakes are closed later.
     let closed = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for (i, stream) in strangers.iter_mut().enumerate() {
-                // An alert that it took too long may come before the end.
+                // A timeout alert may precede the end of the stream.
                 let mut rest = Vec::new();
                 match stream.read_to_end(&mut rest) {
                     Ok(_) => {}
@@ -51,20 +51,20 @@ fn strangers_that_say_nothing_or_say_it_slowly_hold_nobody_up_and_are_closed() {
             }
             closed.store(true, Ordering::Relaxed);
         });
-        // The agencies come from the same address, which has no place left for now: they try again.
+        // The agencies connect from the same address, which has no free handshake slot for now, so they retry.
         federation.serve_nodes();
         let job = federation.aggregator.submit(&federation.job(3));
         federation.aggregator.wait_until_done(&job);
     });
     assert!(closed.load(Ordering::Relaxed));
     let log = federation.aggregator.process().log();
-    assert!(log.contains(&format!("{PLACES} handshakes from there already")), "{log}");
+    assert!(log.contains(&format!("{PLACES} handshakes from this address already")), "{log}");
     assert!(log.matches("connection refused").count() < STRANGERS, "the log grows with every one");
 }
 
 #[test]
 fn noise_on_the_port_disturbs_nobody() {
-    // A round needs all of three, so that it shows if one is disturbed.
+    // A round needs all three agencies, so a disturbance of any one is visible.
     let federation = Federation::start(&AGENCIES[..3]);
     let address = federation.aggregator.address();
     let job = federation.aggregator.submit(&federation.job(20));
@@ -106,8 +106,8 @@ fn a_member_that_does_not_stop_sending_takes_nothing_from_the_others() {
         let flooding = scope.spawn(|| {
             let mut sent = 0_u64;
             while !stop.load(Ordering::Relaxed) {
-                // Frames of a job that it is not in, and signs of life; a session that is closed for it
-                // is opened again.
+                // Send heartbeats, and frames of a job that this agency is not part of. Reopen the session whenever it
+                // is closed.
                 let session = RawSession::welcomed(&url, flood.dir());
                 let frame = FromNode::Secagg(Secagg { job: [7; 32], frame: vec![1; 65536].into() });
                 while !stop.load(Ordering::Relaxed)

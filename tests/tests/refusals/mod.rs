@@ -1,5 +1,4 @@
-//! Bad input, one by one: each is refused in words that say who, what and what to do, and nothing
-//! is lost by it.
+//! Tests of bad input. Each error must name the party, the problem and the remedy, and no state may be lost.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 

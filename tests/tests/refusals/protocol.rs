@@ -1,5 +1,4 @@
-//! Members with a valid certificate that break the protocol: cut off and named; everybody else goes
-//! on.
+//! Tests that a member that violates the protocol is disconnected and reported, while the others continue.
 
 use tributary_tests::session::{RawSession, hello};
 use tributary_tests::{Federation, SOON};
@@ -20,7 +19,7 @@ fn another_protocol_version_is_refused_with_both_numbers() {
     assert!(text.contains("999") && text.contains(&PROTOCOL_VERSION.to_string()), "{text}");
     assert!(text.contains("update the aggregator"), "{text}");
     federation.aggregator.process().wait_for_log("999", SOON);
-    // With the right one it is let in.
+    // With the right protocol version, the session is accepted.
     RawSession::welcomed(&url, &dir);
 }
 
@@ -44,7 +43,7 @@ fn a_member_that_sends_garbage_is_cut_off_and_named() {
         let refused = session.until_refused();
         assert_eq!(refused.code, SessionRefusalCode::BadFrame);
     }
-    // Beyond what a frame may have, and beyond what a message may have: not even read.
+    // Data above the frame limit or the message limit is rejected unread.
     for limit in [MAX_SECAGG_BYTES, MAX_MESSAGE_BYTES] {
         let mut session = RawSession::welcomed(&url, &dir);
         assert!(session.send(secagg(vec![1; limit + 1])));
@@ -68,7 +67,7 @@ fn a_member_that_sends_garbage_is_cut_off_and_named() {
     let free = |s: &serde_json::Value| s["reason"].as_str().is_some_and(|r| !r.is_empty());
     federation.aggregator.wait_until(&job, "over", SOON, free);
 
-    // The record names it, for what it sent and for nothing else.
+    // The job log blames the agency only for what it sent.
     let evidence = federation.evidence(&job);
     let faults: Vec<_> = evidence.agencies.iter().filter(|a| a.what == "fault").collect();
     assert_eq!(faults.len(), 2, "{faults:?}");

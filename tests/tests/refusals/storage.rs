@@ -1,4 +1,5 @@
-//! State that cannot be written, or was changed: the node sends nothing that it cannot remember, and touches nothing.
+//! Tests of unwritable or damaged node state: the node sends nothing that it cannot record, and leaves the files
+//! unchanged.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -12,7 +13,7 @@ use tributary_tests::{Federation, Node, SOON, contents, eventually};
 fn a_damaged_state_database_is_refused_and_left_as_it_is() {
     let mut federation = Federation::start(&["north"]);
     let node = &mut federation.nodes[0];
-    // After an orderly end everything is in the one file.
+    // After a clean shutdown, all state is in the database file.
     assert_eq!(node.terminate(), Some(0));
     let file = node.dir().join("node.db");
     let good = fs::read(&file).unwrap();
@@ -20,7 +21,7 @@ fn a_damaged_state_database_is_refused_and_left_as_it_is() {
     let mut overwritten = good.clone();
     overwritten[..4096].fill(0x5a);
     fs::write(&file, &overwritten).unwrap();
-    // Which command runs is in the lock file, and how the daemon is in another, so these change.
+    // The lock file and the daemon's status file are expected to change.
     let files = |node: &Node| {
         let mut found = contents(node.dir());
         found.remove(&node.dir().join("node.lock"));
@@ -32,14 +33,14 @@ fn a_damaged_state_database_is_refused_and_left_as_it_is() {
     node.call(&["budget", "show"]).refused(&["file is not a database"]);
     assert!(files(node) == before, "the evidence of the damage is untouched");
 
-    // A higher limit, written past the book: its hash chain tells.
+    // A limit that is raised directly in the file breaks the budget ledger's hash chain.
     let (from, to) = (b"\"epsilon\":4.0", b"\"epsilon\":9.0");
     let at = good.windows(from.len()).position(|w| w == from).expect("the registered limit");
     let mut forged = good.clone();
     forged[at..at + to.len()].copy_from_slice(to);
     fs::write(&file, &forged).unwrap();
-    node.try_serve().refused(&["budget book is damaged at entry 0", "backup"]);
-    node.call(&["check-config"]).refused(&["budget book is damaged"]);
+    node.try_serve().refused(&["budget ledger is damaged at entry 0", "backup"]);
+    node.call(&["check-config"]).refused(&["budget ledger is damaged"]);
     assert_eq!(fs::read(&file).unwrap(), forged);
 
     fs::write(&file, &good).unwrap();
@@ -66,7 +67,7 @@ fn on_a_full_disk_the_node_sends_nothing_and_goes_on_by_itself_when_there_is_roo
 
     disk.fill();
     let isle = federation.node("isle");
-    isle.process().wait_for_log("goes on by itself as soon as it can write", SOON);
+    isle.process().wait_for_log("resumes automatically as soon as it can write", SOON);
     for command in ["health", "status"] {
         isle.call(&[command]).refused(&["there is no room left in", "isle"]);
     }
@@ -84,7 +85,7 @@ fn on_a_full_disk_the_node_sends_nothing_and_goes_on_by_itself_when_there_is_roo
     federation.aggregator.wait_until_over(&job);
     let evidence = federation.evidence(&job);
     assert!(!evidence.rounds_without("isle").is_empty());
-    // Whatever is in a sum was paid for: charged durably before it left.
+    // Every vector in a sum was durably charged before it was sent.
     let charges = federation.node("isle").charges();
     let hash = evidence.job.hash().to_string();
     let survived = evidence.rounds.iter().filter(|r| evidence.survived("isle", r));
@@ -106,15 +107,15 @@ impl SmallDisk {
         output.status.success().then(|| Self(folder.to_owned()))
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub(super) fn path(&self) -> &Path {
         &self.0
     }
 
-    /// Nothing can be written any more, or again.
+    /// Makes the file system read-only or writable.
     pub(super) fn read_only(&self, read_only: bool) {
         let how = if read_only { "remount,ro" } else { "remount,rw" };
-        // Not while somebody writes.
+        // Remounting fails while a process is writing, so retry.
         eventually(how, SOON, || {
             let mut mount = Command::new("mount");
             let output = mount.args(["-o", how]).arg(&self.0).output().unwrap();
@@ -127,7 +128,7 @@ impl SmallDisk {
         self.0.join("filler")
     }
 
-    /// Takes every free byte.
+    /// Fills all free space.
     pub(super) fn fill(&self) {
         let mut file = File::create(self.filler()).unwrap();
         for size in [1 << 16, 1 << 12, 1] {
@@ -144,7 +145,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Lazily: the node still runs, and the folder must be free before the federation goes.
+        // Unmount lazily: the node is still running, and the folder must be free before the federation is dropped.
         let _ = Command::new("umount").arg("-l").arg(&self.0).output();
     }
 }

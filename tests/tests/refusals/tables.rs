@@ -1,5 +1,5 @@
-//! Tables that do not fit: refused at once where the operator can mend them, and never a way for
-//! others to learn about a cell.
+//! Tests of invalid tables. Errors are reported locally, where the operator can fix them, and never reveal a value to
+//! other parties.
 
 use std::fs;
 
@@ -27,12 +27,12 @@ fn a_table_that_is_none_is_not_registered() {
     let toy = node.dir().join("toy.csv");
     let toy = toy.to_str().unwrap();
     node.call(&["dataset", "add", "--name", "again", "--path", toy])
-        .refused(&["registered already, as toy", "one budget"]);
+        .refused(&["already registered, as toy", "one budget"]);
     node.call(&["dataset", "add", "--name", "toy", "--path", toy, "--epsilon-limit", "9"])
-        .refused(&["toy is registered already", "cannot be changed"]);
+        .refused(&["toy is already registered", "cannot be changed"]);
     node.call(&["dataset", "add", "--name", "no", "--path", toy, "--epsilon-limit", "0"])
         .refused(&["epsilon"]);
-    // Nothing of all that was kept; the mended table is taken.
+    // None of the invalid tables was registered; the corrected one is accepted.
     assert_eq!(node.call(&["dataset", "list"]).ok(), list);
     add(node, &with_line(5, "0.5,0.25,red,1")).ok();
     assert_eq!(node.book().len(), 2, "one entry for each registered dataset");
@@ -66,8 +66,8 @@ fn a_wrong_cell_is_shown_to_its_owner_and_to_nobody_else() {
     let all = bad.into_iter().fold(table(1, 60), |t, (line, text, _)| replaced(&t, line, text));
     fs::write(&file, all).unwrap();
 
-    // The daemon's answer must not depend on a cell, or every offer would be a question about one:
-    // it leaves out what cannot be used, says so in its own log, and takes part.
+    // The daemon's reply must not depend on a cell, or every offer could query that cell. It skips unusable data, logs
+    // that locally, and takes part.
     federation.serve_nodes();
     let id = federation.aggregator.submit(&job);
     federation.aggregator.wait_until_done(&id);
@@ -91,9 +91,9 @@ fn a_column_that_is_not_there_is_named_and_costs_nothing() {
     expect_words("the job", &reason, &["refuses the job", "schema-mismatch"]);
     for agency in AGENCIES {
         let process = federation.node(agency).process();
-        process.wait_for_log("no column \"x9\"; is \"x1\" meant?", SOON);
+        process.wait_for_log("no column \"x9\"; did you mean \"x1\"?", SOON);
     }
-    // Nothing is lost, nothing spent or held back: the right column serves the next job.
+    // No budget is spent or still reserved, and the next job runs with the correct column.
     for node in &federation.nodes {
         assert_eq!(node.settled_budget("toy")["spent"], 0.0, "{}", node.agency());
     }

@@ -1,6 +1,6 @@
-//! The aggregator comes back from a backup: its job goes on where nothing was lost, and waits for the newest
-//! state where its agencies are further. A node comes back with the newest book of its budget, or with none. Nobody
-//! releases anything twice.
+//! Tests of restoring backups. A restored aggregator resumes its job if nothing was lost, and waits for the newest
+//! state if the agencies are ahead. A node is restored with or without its newest budget ledger. No release is ever
+//! repeated.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -13,7 +13,7 @@ use tributary_tests::{Aggregator, Federation, SOON};
 
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
-/// As many as a job needs, where none of them is lost.
+/// The smallest roster for a job without dropouts.
 const FEWEST: [&str; 3] = ["north", "east", "south"];
 
 /// Throws the database away and puts a backup in its place.
@@ -27,7 +27,7 @@ fn restore(aggregator: &Aggregator, file: &Path) -> String {
     aggregator.call(&["backup", "restore", file.to_str().unwrap()]).ok()
 }
 
-/// The aggregator's database as it is, in a folder of its own.
+/// Saves the aggregator's current database in a separate folder.
 fn set_aside(federation: &Federation) -> std::path::PathBuf {
     let folder = federation.root().join("newest");
     fs::create_dir(&folder).unwrap();
@@ -68,9 +68,9 @@ fn a_job_goes_on_after_its_newest_state_was_put_back() {
     federation.aggregator.kill();
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     let file = backup(&federation, "newest.tar", &[]);
-    // Nothing is overwritten, and the disk of the machine is lost: only the keys are kept elsewhere.
+    // A restore overwrites nothing. Then simulate the loss of the disk, with only the keys kept elsewhere.
     let there = federation.aggregator.call(&["backup", "restore", file.to_str().unwrap()]);
-    there.refused(&["aggregator.db is there already", "nothing was changed", "move that file"]);
+    there.refused(&["aggregator.db already exists", "nothing was changed", "move that file"]);
     let keys = federation.root().join("safe");
     fs::create_dir(&keys).unwrap();
     for name in ["ca-key.pem", "signing-key.hex"] {
@@ -97,7 +97,7 @@ fn agencies_that_are_further_keep_the_job_until_the_newest_state_is_back_and_rel
     let mut federation = Federation::start(&FEWEST);
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 4);
-    // While everything runs.
+    // Take a backup while all daemons run.
     let file = backup(&federation, "older.tar", &["--with-keys"]);
     let kept = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, kept + 4);
@@ -106,7 +106,7 @@ fn agencies_that_are_further_keep_the_job_until_the_newest_state_is_back_and_rel
     let newest = set_aside(&federation);
 
     let said = restore(&federation.aggregator, &file);
-    for words in [" at 20", "Else it waits", "or cancel it"] {
+    for words in [" at 20", "In that case it waits", "or cancel it"] {
         assert!(said.contains(words), "{said}");
     }
     federation.aggregator.serve();
@@ -117,11 +117,11 @@ fn agencies_that_are_further_keep_the_job_until_the_newest_state_is_back_and_rel
     let status = federation.aggregator.status(&job);
     let reason = status["step"].as_str().unwrap();
     for words in
-        ["released twice", "restore the newest aggregator.db", "submit it again", "Ahead are"]
+        ["released twice", "restore the newest aggregator.db", "submit it again", "Agencies that are ahead:"]
     {
         assert!(reason.contains(words), "{reason}");
     }
-    // Not one vector more left an agency.
+    // No agency has sent another vector.
     for (node, before) in federation.nodes.iter().zip(&before) {
         assert_eq!(node.charges(), *before, "{}", node.agency());
     }
@@ -144,19 +144,19 @@ fn agencies_that_are_further_keep_the_job_until_the_newest_state_is_back_and_rel
     }
     let next = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&next);
-    // And they have the aggregator's own word that the record went further than what it has now.
+    // The agencies hold the aggregator's signed checkpoint, which proves that the job log was once longer.
     let evidence = federation.export(&job);
     let cut =
         federation.nodes[0].call(&["job", "checkpoints", "--evidence", evidence.to_str().unwrap()]);
     let said = cut.refused(&["the aggregator signed"]);
-    assert!(said.contains("cut off") || said.contains("rewritten"), "{said}");
+    assert!(said.contains("truncated") || said.contains("rewritten"), "{said}");
     let whole = federation.export(&next);
-    // Three rounds and the end, of which the aggregator knows before an agency has heard of it.
+    // Wait for three rounds and the end of the job, which the aggregator records before the agencies learn of it.
     let deadline = Instant::now() + SOON;
     loop {
         let args = ["job", "checkpoints", "--evidence", whole.to_str().unwrap()];
         let said = federation.nodes[0].call(&args).ok();
-        if said.contains("goes through all 4 checkpoints") {
+        if said.contains("matches all 4 checkpoints") {
             break;
         }
         assert!(Instant::now() < deadline, "{said}");
@@ -171,7 +171,7 @@ fn a_node_comes_back_from_its_backup_with_its_newest_book_and_sends_nothing_twic
     federation.aggregator.wait_for_round(&job, 3);
     let text = |name: &str| federation.root().join(name).to_str().unwrap().to_owned();
     let (file, book, lost) = (text("isle.tar"), text("book.jsonl"), text("lost"));
-    // While it runs.
+    // Take a backup while the node runs.
     let isle = federation.node("isle");
     isle.call(&["backup", "create", "--with-keys", "--out", &file]).ok();
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
@@ -180,7 +180,7 @@ fn a_node_comes_back_from_its_backup_with_its_newest_book_and_sends_nothing_twic
     isle.kill();
     fs::write(&book, isle.call(&["budget", "export"]).ok()).unwrap();
     let (before, dir) = (isle.charges(), isle.dir().to_owned());
-    // The machine is lost, and with it what says how far the book was.
+    // The machine is lost, including the stored head of the budget ledger.
     fs::rename(&dir, &lost).unwrap();
     let restore = ["backup", "restore", &file];
     isle.call(&restore).refused(&["--book", "--write-off", "Nothing was changed"]);
@@ -192,7 +192,7 @@ fn a_node_comes_back_from_its_backup_with_its_newest_book_and_sends_nothing_twic
     assert_eq!(isle.charges(), before);
     isle.serve();
     isle.wait_for_session();
-    // The others go on without it, and nothing more of that job leaves.
+    // The other agencies continue, and this node sends nothing more for that job.
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 5);
     assert_eq!(federation.node("isle").charges(), before);
@@ -223,7 +223,8 @@ fn a_node_whose_whole_directory_is_an_older_one_sees_it_in_the_certificate_and_r
         s["survivors_last"].as_array().unwrap().len() == 5 && s["round"].as_u64() > Some(round + 3)
     };
     federation.aggregator.wait_until(&job, "with isle again", SOON, back);
-    // It is in the newest sum when everything stops. A killed aggregator would remember the sum and perhaps not the book.
+    // The agency is in the newest sum when everything stops. A killed aggregator would keep the sum, but perhaps not
+    // the ledger head.
     federation.aggregator.terminate();
     assert_eq!(federation.aggregator.status(&job)["survivors_last"].as_array().unwrap().len(), 5);
     federation.node("isle").kill();
@@ -232,14 +233,15 @@ fn a_node_whose_whole_directory_is_an_older_one_sees_it_in_the_certificate_and_r
     let before = federation.node("isle").charges();
     federation.node("isle").serve();
     federation.aggregator.serve();
-    // The aggregator remembers a longer book. Even if somebody says that nothing is missing, the newest sum says otherwise.
+    // The aggregator has seen a longer budget ledger. Even if the operator declares that nothing is missing, the
+    // newest sum contradicts that.
     let isle = federation.node("isle");
-    isle.process().wait_for_log("has heard of a budget book of this agency with", SOON);
+    isle.process().wait_for_log("has seen a budget ledger of this agency with", SOON);
     isle.terminate();
     let head = isle.budget("_book")["head"].as_str().unwrap().to_owned();
     isle.call(&["budget", "recover", "--accept-head", &head]).ok();
     isle.serve();
-    isle.process().wait_for_log("restored from a backup that is older", SOON);
+    isle.process().wait_for_log("restored from an older backup", SOON);
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 5);
     assert_eq!(federation.node("isle").charges(), before, "something left");

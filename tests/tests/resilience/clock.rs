@@ -1,5 +1,5 @@
 //! Clocks that jump while a job runs, at a node and at the aggregator: forwards and far back. Nothing is
-//! lost or charged twice, and no record goes back in time. Needs libfaketime (the package `faketime`) and is
+//! lost or charged twice, and log timestamps never decrease. Needs libfaketime (the package `faketime`) and is
 //! skipped without it.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
@@ -12,7 +12,7 @@ use tributary_tests::Federation;
 
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
-/// The library that shifts the wall clock of a process by what a file says.
+/// Finds libfaketime, which shifts a process's wall clock by an offset in a file.
 fn library() -> Option<PathBuf> {
     let folders = ["x86_64-linux-gnu", "aarch64-linux-gnu"];
     let found = folders
@@ -25,7 +25,7 @@ fn library() -> Option<PathBuf> {
     found
 }
 
-/// What a process needs whose clock follows the file. The monotonic clock stays the system's.
+/// Returns the environment variables that make the wall clock follow `file`. The monotonic clock is unaffected.
 fn variables<'a>(library: &'a str, file: &'a str) -> [(&'a str, &'a str); 4] {
     [
         ("LD_PRELOAD", library),
@@ -35,7 +35,7 @@ fn variables<'a>(library: &'a str, file: &'a str) -> [(&'a str, &'a str); 4] {
     ]
 }
 
-/// Every entry is not before the one that it follows.
+/// Asserts that the entries' timestamps never decrease.
 fn in_order(lines: &str) -> usize {
     let entries: Vec<Entry> = lines.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
     assert!(entries.windows(2).all(|two| two[0].at <= two[1].at), "{lines}");
@@ -49,14 +49,14 @@ fn clocks_that_jump_lose_nothing_and_no_record_goes_back_in_time() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let shift = federation.root().join("shift");
     let set = |by: &str| {
-        // In one step: a half-written file is no time.
+        // Replace the file atomically, because a partly written one is not a valid time.
         let new = shift.with_extension("new");
         fs::write(&new, by).unwrap();
         fs::rename(&new, &shift).unwrap();
     };
     set("+0");
     let shift = shift.to_str().unwrap();
-    // The aggregator and one node live by the same shifted clock, the others by the true one.
+    // The aggregator and one node use the same shifted clock, and the others use the real one.
     assert_eq!(federation.aggregator.terminate(), Some(0));
     federation.aggregator.serve_with(&variables(library, shift));
     for node in &mut federation.nodes {
@@ -69,7 +69,7 @@ fn clocks_that_jump_lose_nothing_and_no_record_goes_back_in_time() {
     let job = federation.aggregator.submit(&federation.job(60));
     federation.aggregator.wait_for_round(&job, 3);
     let mut round = 3;
-    // An hour ahead, two days ahead, back to the truth, an hour behind, the truth again.
+    // One hour ahead, two days ahead, real time, one hour behind, and real time again.
     for by in ["+1h", "+2d", "+0", "-1h", "+0"] {
         set(by);
         round += 6;
@@ -78,7 +78,7 @@ fn clocks_that_jump_lose_nothing_and_no_record_goes_back_in_time() {
     federation.aggregator.wait_until_done(&job);
     let evidence = federation.evidence(&job);
     assert_eq!(evidence.rounds.len(), 61);
-    // Nobody was left out for it.
+    // No agency dropped out because of the clock changes.
     assert!(evidence.rounds.iter().all(|round| round.survivors.len() == AGENCIES.len()));
     for node in &federation.nodes {
         node.settled_budget("toy");

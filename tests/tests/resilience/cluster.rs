@@ -15,10 +15,10 @@ use tributary_tests::eventually;
 
 const AGENCIES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-/// Far more than a lease and a node's patience: no test says how long something takes.
+/// Timeout, far longer than a lease and a node's timeouts, because these tests assert no durations.
 const LONG: Duration = Duration::from_secs(120);
 
-/// Two processes. The nodes try one or the other first, in turn.
+/// A cluster of two aggregator processes. The nodes alternate in which one they try first.
 struct Scene {
     federation: Federation,
     root: TempDir,
@@ -66,7 +66,7 @@ impl Scene {
     /// Ends a job, and has its evidence verified: one history, with every sum.
     fn verify(&self, job: &str) {
         let (aggregator, out) = (&self.federation.aggregator, self.root.path().join(job));
-        // It may be over.
+        // The job may already have ended.
         let _ = aggregator.call(&["job", "cancel", job]);
         let ended = format!("\"job\":\"{job}\"");
         eventually("its end is written down", LONG, || {
@@ -99,7 +99,7 @@ fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
     let names = scene.federation.cluster.as_ref().unwrap().names.clone();
     expect_words("status", &said, &["2 processes", &names[0], &names[1], "6 agencies connected"]);
 
-    // A job with agencies of both takes turns with them, in one process.
+    // A job that shares agencies with both jobs takes turns with them, in one process.
     let both = scene.submit(&AGENCIES[1..5], 1);
     scene.goes_on(&both);
     scene.goes_on(&right);
@@ -112,14 +112,14 @@ fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
     scene.federation.freeze(owner, true).unwrap();
     scene.goes_on(&left);
     assert_ne!(scene.owner(&left), owner);
-    // It is back in the middle of a round that is long over, and writes nothing of it.
+    // The process resumes in the middle of a round that has long ended, and writes nothing for it.
     scene.federation.freeze(owner, false).unwrap();
     [&left, &right].into_iter().for_each(|job| scene.goes_on(job));
     [&left, &right].into_iter().for_each(|job| scene.verify(job));
     scene.federation.aggregator.call(&["audit", "verify"]).unwrap();
     scene.federation.nodes.iter().for_each(|node| drop(node.book().unwrap()));
 
-    // Who does not fit the others is refused by name.
+    // A process that does not match the others is rejected, and the error names the mismatch.
     let third = &scene.federation.aggregator;
     fs::remove_file(third.dir().join("release-key.pem")).unwrap();
     call(&mut third.command(&["serve"])).refused(&["release-key.pem is missing", "copy it"]);

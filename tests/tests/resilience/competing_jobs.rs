@@ -1,4 +1,4 @@
-//! Two jobs for which the budget has room only once, approved in opposite order at real nodes.
+//! Two jobs of which only one fits the budget, approved in opposite orders at real nodes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -17,7 +17,7 @@ fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
     let (aggregator, nodes) = (&federation.aggregator, &federation.nodes);
     let job = Job { epsilon: "3.5".into(), ..federation.job(2) };
     let [one, other] = [(); 2].map(|()| aggregator.submit(&job));
-    // Within one second the hash decides.
+    // Jobs submitted in the same second are ordered by hash.
     let hash = |job: &str| {
         let status = aggregator.wait_until(job, "offered", SOON, |s| s["hash"].is_string());
         (status["submitted_at"].to_string(), status["hash"].as_str().unwrap().to_owned())

@@ -1,5 +1,6 @@
-//! Copies of a node's data directory: moved to a new machine while the old one runs on, and an older one that is back.
-//! What one copy has spent is missing in the other's book, so that only one goes on until somebody acts.
+//! Tests of copies of a node's data directory: one moved to a new machine while the original still runs, and an older
+//! one that is restored. Each ledger lacks the other's charges, so only one copy may continue until an operator
+//! intervenes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -9,8 +10,8 @@ use std::process::Command;
 
 use tributary_tests::{Federation, Node, SOON, eventually};
 
-/// What the log says of a node that does not try again.
-const AWAY: &str = "no session until somebody acts here";
+/// The log message of a node that has stopped reconnecting.
+const AWAY: &str = "no session until this node's operator acts";
 
 fn copy_folder(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success());
@@ -33,7 +34,7 @@ fn the_older_of_two_copies_stays_away_until_what_the_newer_one_has_spent_counts_
     fs::create_dir(&moved).unwrap();
     // Nothing writes while it is copied: otherwise the copy's files need not fit together.
     let isle = federation.node("isle");
-    // A copy made before the node has closed the job would have the shorter book.
+    // A copy made before the node has closed the job would have a shorter budget ledger.
     isle.settled_budget("toy");
     isle.terminate();
     copy_folder(isle.dir(), &moved);
@@ -44,20 +45,20 @@ fn the_older_of_two_copies_stays_away_until_what_the_newer_one_has_spent_counts_
     copy.wait_for_session();
     let isle = federation.node("isle");
     isle.process().wait_for_log("two copies of the data directory of isle run", SOON);
-    isle.process().wait_for_log("which goes on", SOON);
+    isle.process().wait_for_log("which continues", SOON);
 
     let next = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&next);
     let charged = |node: &Node| node.charges().len();
     assert_eq!(charged(&copy), 2 * charged(federation.node("isle")));
-    // What the old one has spent can be brought along: here the copy has all of it.
+    // The old node's spending can be imported. Here the copy already has all of it.
     copy.terminate();
     let file = moved.join("old.jsonl");
     fs::write(&file, federation.node("isle").call(&["budget", "export"]).ok()).unwrap();
     let said = copy.call(&["budget", "absorb", file.to_str().unwrap()]).ok();
-    assert!(said.contains("nothing that does not count here already"), "{said}");
+    assert!(said.contains("all of its charges are already counted here"), "{said}");
 
-    // With the newer one gone the older one does not take over again, neither by itself nor after a restart.
+    // After the newer copy stops, the older one does not take over, even after a restart.
     let isle = federation.node("isle");
     isle.process().wait_for_log(AWAY, SOON);
     isle.terminate();
@@ -85,7 +86,7 @@ fn an_older_state_that_is_back_spends_nothing_until_the_newest_book_is_there() {
     federation.aggregator.wait_until_done(&job);
     let isle = federation.node("isle");
     isle.settled_budget("toy");
-    // Beside the newer one it is refused, and hears why before its first session ends.
+    // While the newer copy runs, the older one is rejected, and learns the reason before its first session ends.
     for copy in ["one", "two", "three"] {
         let below = dir.with_extension(copy);
         fs::create_dir(&below).unwrap();
@@ -94,19 +95,19 @@ fn an_older_state_that_is_back_spends_nothing_until_the_newest_book_is_there() {
         copy.serve();
         copy.process().wait_for_log(AWAY, SOON);
         let log = copy.process().log();
-        assert!(!log.contains("connection was closed") && log.contains("not wanted for good."));
+        assert!(!log.contains("connection was closed") && log.contains("unwanted copy permanently."));
         copy.terminate();
     }
     isle.terminate();
     let (book, before) = (dir.with_extension("jsonl"), isle.charges());
     fs::write(&book, isle.call(&["budget", "export"]).ok()).unwrap();
 
-    // The machine is as it was yesterday, with every file.
+    // Roll the whole data directory back to an earlier snapshot.
     fs::remove_dir_all(&dir).unwrap();
     copy_folder(&older, &dir);
     isle.serve();
-    isle.process().wait_for_log("has heard of a budget book of this agency with", SOON);
-    isle.call(&["status"]).refused(&["an older state was put back"]);
+    isle.process().wait_for_log("has seen a budget ledger of this agency with", SOON);
+    isle.call(&["status"]).refused(&["an older state was restored"]);
     isle.terminate();
     isle.call(&["budget", "recover", "--export", book.to_str().unwrap()]).ok();
     isle.serve();

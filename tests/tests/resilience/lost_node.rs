@@ -21,8 +21,8 @@ fn a_lost_agency_is_named_and_takes_part_again() {
     let mut federation = Federation::start(&AGENCIES);
     let job = federation.aggregator.submit(&federation.job(MANY));
     federation.aggregator.wait_for_round(&job, 3);
-    // A node that dies after its vector is in is a survivor of that round all the same, so it may
-    // take a few deaths until one falls into the time before.
+    // A node that dies after uploading its vector still counts as a survivor, so several kills may be needed until one
+    // precedes the upload.
     let mut named = false;
     for _ in 0..8 {
         let round = die_in_mid_round(&mut federation, &job);
@@ -64,7 +64,7 @@ fn the_aggregator_may_die_at_any_time() {
     }
     federation.aggregator.wait_until_done(&job);
     federation.aggregator.wait_until_done(&next);
-    // The record was written by four processes one after the other, and is one chain.
+    // Four successive processes wrote the job log, and it is still one hash chain.
     let evidence = federation.evidence(&job);
     assert_eq!(evidence.rounds.len(), 41);
     assert_eq!(evidence.end()["complete"], true);
@@ -116,9 +116,9 @@ fn a_node_that_missed_the_end_is_free_for_the_next_job() {
     assert!(federation.node("isle").settled_budget("toy")["spent"].as_f64() > Some(0.0));
 }
 
-/// Kills the node of west in a round that it takes part in; returns which, after two rounds more.
+/// Kills the node of `west` during a round, waits for two more rounds, and returns the interrupted round's number.
 fn die_in_mid_round(federation: &mut Federation, job: &str) -> u32 {
-    // Frozen first: the round that then stands still has it in its cohort.
+    // Freeze the node first, so that the stalled round has it in its cohort.
     federation.node("west").process().freeze();
     let round = stalled_at(federation, job);
     federation.node("west").kill();
@@ -146,7 +146,7 @@ fn names(list: &serde_json::Value) -> BTreeSet<&str> {
     list.as_array().unwrap().iter().map(|v| v.as_str().unwrap()).collect()
 }
 
-/// No book holds two charges for one attempt.
+/// Asserts that no budget ledger has two charges for one attempt.
 fn expect_no_double_charge(federation: &Federation) {
     for node in &federation.nodes {
         let charges = node.charges();

@@ -1,5 +1,5 @@
-//! Bad networks between real daemons: lines that are slow, cut in the middle of an upload, silent, or
-//! lead through a proxy. Rounds finish, uploads go on by the chunk, and nobody pays twice.
+//! Tests of real daemons on connections that are slow, cut during an upload, stalled or proxied. Rounds finish, uploads
+//! resume at the next chunk, and no agency is charged twice.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -14,7 +14,7 @@ use tributary_tests::{Federation, Node, SOON};
 
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
-/// A federation in which some agencies connect through lines of their own.
+/// Creates a federation in which the given agencies connect through their own relays.
 fn behind_lines(agencies: &[&str]) -> (Federation, Vec<LossyLine>) {
     let mut federation = Federation::enrolled(&AGENCIES);
     let url = federation.aggregator.url();
@@ -39,7 +39,7 @@ fn an_upload_that_is_cut_goes_on_at_the_chunk_that_is_due() {
     lines[0].cut_after(500_000);
     federation.aggregator.wait_until_done(&job);
     let log = federation.aggregator.process().log();
-    let at = log.split("isle is back; its upload goes on at chunk ").nth(1);
+    let at = log.split("isle is back; its upload resumes at chunk ").nth(1);
     let chunk: u32 = at
         .expect(&log)
         .chars()
@@ -63,7 +63,7 @@ fn slow_late_and_blinking_lines_only_cost_time() {
     lines[1].limit(60_000);
     let job = federation.aggregator.submit(&federation.job(3));
     federation.aggregator.wait_for_round(&job, 1);
-    // A blip: nothing passes, and no connection breaks.
+    // A short stall: no data passes, but no connection breaks.
     lines[0].silence(true);
     std::thread::sleep(Duration::from_millis(1500));
     lines[0].silence(false);
@@ -97,7 +97,7 @@ fn a_line_that_is_dead_and_looks_alive_holds_nobody_up_for_long() {
         !s["survivors_last"].as_array().unwrap().iter().any(|name| name == "isle")
     };
     federation.aggregator.wait_until(&job, "without isle", SOON, named);
-    // The line is mended by an end of the old connection, as a firewall's restart would.
+    // Restore the link by closing the old connection, as a firewall restart would.
     lines[0].cut();
     lines[0].silence(false);
     let back = |s: &serde_json::Value| {
@@ -167,7 +167,7 @@ fn people_and_renewals_take_the_proxy_that_the_environment_names() {
     let list = ["agency", "list"];
     let after_list = run(&mut person(&list), "https_proxy", "127.0.0.1:1");
     assert!(after_list > after_connect);
-    // A network that the aggregator lies in has no need of it.
+    // The proxy is bypassed if the aggregator is in an exempt network.
     assert_eq!(run(&mut person(&list), "HTTPS_PROXY", "127.0.0.0/8"), after_list);
     assert_eq!(run(&mut north.command(&["renew"]), "HTTPS_PROXY", "127.0.0.0/8"), after_list);
 }

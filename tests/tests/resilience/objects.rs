@@ -1,5 +1,5 @@
-//! The object store belongs to its state, a lost object concerns only its job, and finished jobs leave the state for an
-//! archive without losing their evidence or their lineage.
+//! Tests that an object store is bound to its database, that a lost object affects only its job, and that archived jobs
+//! keep their evidence and lineage.
 
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, clippy::panic)]
@@ -148,7 +148,7 @@ fn a_state_moves_to_objects_refuses_other_folders_and_outlives_a_lost_object() {
     run(aggregator, "check-config").ok();
     assert_eq!(aggregator.status(&intact)["lost_objects"][0], "model");
     let export = format!("model export {intact} --out @/model.safetensors");
-    run(aggregator, &export).refused(&["is lost: an operator runs", "store check`"]);
+    run(aggregator, &export).refused(&["is lost: ask an operator to run", "store check`"]);
 
     // With its sums back, the advised commands rebuild the model.
     let mut folders = fs::read_dir(aggregator.dir().join("objects")).unwrap();
@@ -186,7 +186,7 @@ fn archived_jobs_keep_evidence_and_lineage_and_a_restore_names_what_it_forgot() 
     };
     let before = lineages(aggregator);
 
-    run(aggregator, &format!("job archive {first} --out @/archive")).refused(&["start of", &next]);
+    run(aggregator, &format!("job archive {first} --out @/archive")).refused(&["starting point of", &next]);
     for (options, said) in
         [("30", "0 jobs archived"), ("0 --dry-run", "2 jobs would be"), ("0", "2 jobs archived")]
     {
@@ -225,12 +225,12 @@ fn archived_jobs_keep_evidence_and_lineage_and_a_restore_names_what_it_forgot() 
     run(aggregator, "backup restore @/backups/2.tar").ok();
     let verified = run(aggregator, "audit verify @/audit.jsonl");
     expect_words("audit verify", &verified.stdout, &["revoked", "south"]);
-    verified.refused(&["forgotten", "--accept-restores"]);
+    verified.refused(&["the restore dropped", "--accept-restores"]);
     run(aggregator, "audit verify @/audit.jsonl --accept-restores").ok();
 
-    run(aggregator, &format!("job unarchive {next}")).refused(&["come first"]);
+    run(aggregator, &format!("job unarchive {next}")).refused(&["be restored first"]);
     let other = format!("job unarchive {first} --from @/archive/{next}");
-    run(aggregator, &other).refused(&["not the evidence that was archived"]);
+    run(aggregator, &other).refused(&["not the archived evidence"]);
     fs::rename(root.join("archive"), root.join("tape")).unwrap();
     for job in [&first, &next] {
         run(aggregator, &format!("job unarchive {job} --from @/tape")).ok();

@@ -1,4 +1,5 @@
-//! A cluster whose object store accepts nothing: every process says so, with the same reason, and the jobs go on afterwards.
+//! Tests a cluster whose object store rejects all writes: every process reports the same reason, and the jobs resume
+//! afterwards.
 
 #![allow(clippy::unwrap_used)]
 
@@ -43,7 +44,7 @@ fn every_process_gives_the_same_reason_and_status_fails() {
 
     fs::rename(&objects, &away).unwrap();
     for member in &federation.cluster.as_ref().unwrap().members {
-        // Also the job that only waits for its turn.
+        // This includes the job that is only waiting for its turn.
         for job in &jobs {
             eventually("the job stands still", LONG, || {
                 let status = member.status(job).unwrap();

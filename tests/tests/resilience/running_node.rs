@@ -1,5 +1,5 @@
-//! What an agency's guide says about a node that keeps running: new data in a job, two jobs, and an aggregator with an
-//! address that stays mute.
+//! Tests the agency guide's statements about a running node: adding data during a job, running two jobs, and failing
+//! over from an unresponsive address.
 
 #![allow(clippy::unwrap_used)]
 
@@ -44,10 +44,10 @@ fn follow_guide(federation: &mut Federation) {
 
 #[test]
 fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
-    // No round can do without any of them.
+    // Every round needs all three agencies.
     let mut federation = Federation::enrolled(&["north", "east", "isle"]);
     let mute = TcpListener::bind("127.0.0.1:0").unwrap();
-    // Late, so that the job lasts.
+    // Add latency, so that the job runs long enough.
     let line = LossyLine::to(federation.aggregator.address());
     line.delay(Duration::from_millis(20));
     point_at(&mut federation, [format!("https://{}", mute.local_addr().unwrap()), line.url()]);
@@ -67,7 +67,7 @@ fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
     let starts = isle.audit().iter().filter(|entry| entry.kind == "policy-loaded").count();
     assert_eq!(starts, 1, "it has not begun anew");
 
-    // The new dataset serves a job, from the book that the commands have written.
+    // A job runs on the new dataset, using the budget ledger that the commands wrote.
     for node in &federation.nodes {
         if node.agency() != "isle" {
             node.add_dataset("visits-2027", &table(22, 300), &[]);
@@ -119,7 +119,7 @@ fn two_jobs_take_turns_at_a_node_and_both_go_on_after_it_is_killed() {
         federation.aggregator.submit(&Job { name: name.into(), ..federation.job(400) })
     });
     jobs.iter().for_each(|job| federation.aggregator.wait_for_round(job, 2));
-    // Also while they take turns there is a moment to tell of it.
+    // The node also announces new data while jobs take turns.
     add_data(&mut federation);
     let isle = federation.node("isle");
     let status: Value = serde_json::from_str(&isle.call(&["status", "--json"]).ok()).unwrap();

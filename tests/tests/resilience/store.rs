@@ -1,5 +1,5 @@
-//! The state in PostgreSQL and an object store, by the guide's own settings and commands: a running job moves there, lives
-//! through a crash of the database and a changed object, and comes back with the same evidence.
+//! Tests state in PostgreSQL and an object store, with the guide's settings and commands. A running job migrates there,
+//! survives a database crash and a modified object, and migrates back with the same evidence.
 
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, clippy::panic)]
@@ -21,8 +21,8 @@ fn fences(language: &str) -> Vec<String> {
     page.split(&begin).skip(1).map(|rest| rest.split("```").next().unwrap().to_owned()).collect()
 }
 
-/// Makes the server one on the loopback that asks for TLS and a password, with the guide's role and database. Returns the
-/// guide's settings for it.
+/// Configures the server to listen on loopback and require TLS and a password, with the guide's role and database.
+/// Returns the matching settings.
 fn as_in_the_guide(postgres: &Postgres, dir: &Path) -> String {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let port = free_address().unwrap().port();
@@ -47,7 +47,7 @@ fn as_in_the_guide(postgres: &Postgres, dir: &Path) -> String {
     fences("toml")[0].replace("db.example.gov", &format!("127.0.0.1:{port}"))
 }
 
-/// Follows the guide's commands to these settings; `between` runs while the service is stopped.
+/// Migrates the state to `settings` with the guide's commands. `between` runs while the service is stopped.
 fn move_state(aggregator: &mut Aggregator, settings: &str, between: impl Fn(&Aggregator)) {
     let file = aggregator.dir().with_file_name("new.toml");
     fs::write(&file, settings).unwrap();
@@ -121,7 +121,7 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     move_state(&mut federation.aggregator, &on_server, |aggregator| {
         let again = ["store", "copy", "--to", &format!("{}/aggregator.toml", dir.display())];
         aggregator.call(&again).refused(&["PostgreSQL database tributary", "not empty"]);
-        // Settings that lose their `[store]` do not bring the old state back unasked.
+        // Removing `[store]` from the settings does not silently revive the old state.
         fs::write(dir.join("aggregator.toml"), &in_file).unwrap();
         for command in [&["serve"][..], &["job", "list"]] {
             aggregator.call(command).refused(&["has moved to PostgreSQL", "store reopen"]);
@@ -137,7 +137,7 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     let aggregator = &mut federation.aggregator;
     aggregator.process().wait_for_log("was changed: its SHA-256 is not its name", SOON);
     let backup = format!("{}/backup.tar", root.display());
-    aggregator.call(&["store", "check"]).refused(&["objects are lost", "Put them back"]);
+    aggregator.call(&["store", "check"]).refused(&["objects are lost", "Restore them"]);
     assert_eq!(aggregator.status(&job)["state"], "training");
     spoil(|bytes| bytes.truncate(bytes.len() - 1));
     goes_on(aggregator, &job);
@@ -166,7 +166,7 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     federation.aggregator.terminate();
     assert!(!fs::read_to_string(root.join("aggregator.log")).unwrap().contains(PASSWORD));
 
-    // A backup goes where the settings say, but over no state.
+    // A backup is restored into the configured store, but never over existing state.
     put_away(&dir);
     fs::write(dir.join("aggregator.toml"), &on_server).unwrap();
     federation.aggregator.call(&["backup", "restore", &backup]).refused(&["not empty"]);
@@ -178,7 +178,7 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     assert!(!dir.join("aggregator.db").exists() && evidence(&federation, &first) == before);
 }
 
-/// Whoever has another key, no key or a wrong password, or trusts another authority, gets nowhere.
+/// Checks that access fails with a wrong or missing key, a wrong password, or a different CA.
 fn refuses_strangers(federation: &Federation, settings: &str) {
     let (own, below) = (federation.aggregator.dir(), federation.root().join("stranger"));
     fs::create_dir(&below).unwrap();
@@ -198,7 +198,7 @@ fn refuses_strangers(federation: &Federation, settings: &str) {
     for command in ["check-config", "serve"] {
         stranger.call(&[command]).refused(&["the state of another federation"]);
     }
-    // `init` leaves no directory that is set up.
+    // `init` does not leave an initialised directory behind.
     let file = below.join("settings.toml");
     fs::rename(dir.join("aggregator.toml"), &file).unwrap();
     fs::remove_file(dir.join("ca-key.pem")).unwrap();
@@ -257,7 +257,7 @@ fn a_bucket_without_credentials_is_refused_before_anybody_is_asked() {
     for command in ["serve", "check-config"] {
         call(&[command]).refused(&["no credentials for the bucket", "objects_credentials_file"]);
     }
-    // What needs no object needs none.
+    // Commands that read no object work without the object store.
     call(&["job", "list"]).ok();
     endpoint.set_nonblocking(true).unwrap();
     assert!(endpoint.accept().is_err());

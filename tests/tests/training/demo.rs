@@ -19,11 +19,11 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
 use tributary_tests::{Evidence, Process, SOON};
 
-/// Enough for a node to be killed, missed and back again.
+/// Enough rounds for a node to be killed, drop out and rejoin.
 const ROUNDS: u64 = 60;
 const AGENCIES: [&str; 5] = ["ua", "b6", "ev", "dl", "aa"];
 
-/// Running, and training the comparisons.
+/// Timeout for the run, including the training of the baselines.
 const LIMIT: Duration = Duration::from_secs(1200);
 
 #[test]
@@ -51,7 +51,7 @@ fn the_demo_shows_what_it_promises() {
     let summary: Value = serde_json::from_str(&text).unwrap();
     check_summary(&summary);
 
-    // The exported evidence holds by itself, and agrees with the summary.
+    // The exported evidence verifies on its own and agrees with the summary.
     let evidence = Evidence::read(&out.join("run"));
     assert_eq!(evidence.rounds.len() as u64, ROUNDS + 1);
     for (round, told) in evidence.rounds.iter().zip(summary["survivors"].as_array().unwrap()) {
@@ -77,7 +77,7 @@ fn the_demo_shows_what_it_promises() {
     call(verify.args(["verify", "--run"]).arg(out.join("run"))).ok();
 }
 
-/// What `--open` leaves is there until somebody asks for its end, and then all of it is gone.
+/// The federation of `--open` runs until it is told to stop, and then leaves nothing behind.
 #[test]
 fn the_quick_demo_ends_in_a_federation_to_click_through() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
@@ -88,7 +88,7 @@ fn the_quick_demo_ends_in_a_federation_to_click_through() {
     let out = folder.path().join("demo");
     let mut demo = Command::new(binaries::path(Program::Simulate));
     demo.args(["demo", "--open", "--rounds", "1", "--out"]).arg(&out);
-    // Nobody sits here who would look at a browser.
+    // Do not open a real browser.
     demo.env("BROWSER", "true").env_remove("DISPLAY");
     let mut demo = Process::spawn("the demo", &mut demo, &folder.path().join("log"));
     demo.wait_for_log("data steward  http://127.0.0.1:", LIMIT);

@@ -18,10 +18,10 @@ fn five_agencies_train_one_model_and_everything_about_it_can_be_checked() {
     let mut federation = Federation::start(&AGENCIES);
     let job = federation.aggregator.submit(&federation.job(ROUNDS));
     let status = federation.aggregator.wait_until_done(&job);
-    // The statistics round comes on top.
+    // The statistics round adds one.
     assert_eq!(status["round"], ROUNDS + 1);
 
-    // What the aggregator exports holds by itself, and nobody was lost.
+    // The exported evidence verifies on its own, and no agency dropped out.
     let evidence = federation.evidence(&job);
     assert_eq!(evidence.rounds.len() as u32, ROUNDS + 1);
     assert_eq!(evidence.end()["complete"], true);
@@ -49,12 +49,12 @@ fn five_agencies_train_one_model_and_everything_about_it_can_be_checked() {
     assert_ne!(parameters, initial.parameters, "nothing was learned");
     assert!(parameters.iter().all(|p| p.is_finite()));
 
-    // Each agency has paid for each round once, and all have paid the same.
+    // Each agency was charged once per round, and all have spent the same.
     let planned = evidence.job.plan().epsilon().unwrap().unwrap().epsilon;
     let spent: BTreeSet<String> = federation.nodes.iter().map(|n| spent(n, planned)).collect();
     assert_eq!(spent.len(), 1, "equal agencies paid differently: {spent:?}");
 
-    // Everybody stops in order when asked to, whoever goes first.
+    // All daemons shut down cleanly, in any order.
     let [first, rest @ ..] = federation.nodes.as_mut_slice() else { panic!("no nodes") };
     assert_eq!(first.terminate(), Some(0), "{}", first.agency());
     assert_eq!(federation.aggregator.terminate(), Some(0), "the aggregator");
@@ -63,7 +63,7 @@ fn five_agencies_train_one_model_and_everything_about_it_can_be_checked() {
     }
 }
 
-/// Checks a node's book; returns what was spent, as it is printed.
+/// Verifies a node's budget ledger and returns the spent budget as printed.
 fn spent(node: &Node, planned: f64) -> String {
     let budget = node.settled_budget("toy");
     let charges: Vec<_> = node.charges().into_iter().map(|(_, r, a)| (r, a)).collect();
@@ -76,7 +76,7 @@ fn spent(node: &Node, planned: f64) -> String {
     let spent = budget["spent"].as_f64().unwrap();
     let limit = budget["limit"].as_f64().unwrap();
     assert!(spent > 0.0 && spent <= limit, "{budget}");
-    // What was planned includes attempts that were not needed.
+    // The planned epsilon includes attempts that were not needed.
     assert!(spent > planned / 3.0, "{budget} for a plan of {planned}");
     budget["spent"].to_string()
 }

@@ -1,4 +1,4 @@
-//! `aggregator job new`: from what agencies publish about their data to a trained model, without writing a job.
+//! Tests `aggregator job new`, from dataset cards to a trained model without a hand-written job file.
 
 #![allow(clippy::unwrap_used)]
 
@@ -10,7 +10,7 @@ use tributary_tests::{Federation, Node, SOON, eventually};
 
 use crate::identity::help::{elsewhere, person};
 
-/// What an agency says about the table that every test node has.
+/// The dataset card of the table that every test node has.
 pub(super) const CARD: &str = "title = \"Made-up records\"\ndescription = \"For a test.\"\n\
                     contact = { name = \"Data office\", email = \"data@north.example\" }\n\
                     terms = { permission = \"GRU\" }\n\
@@ -32,7 +32,7 @@ fn a_job_made_of_cards_runs_at_the_agencies_that_have_them() {
     let card = federation.root().join("card.toml");
     let new = |more: &[&str]| elsewhere(&ada, &[&["job", "new"][..], more].concat());
 
-    // Without cards everybody is named with what is missing, and so is a dataset that nobody has.
+    // Without dataset cards, the error names each agency and what it lacks. An unknown dataset is reported too.
     new(&["toy", "--target", "y"]).refused(&["a job needs 3", "north: it publishes no card"]);
     new(&["tyo", "--target", "y"]).refused(&["no agency offers a dataset \"tyo\"", "mean \"toy\""]);
 
@@ -46,7 +46,7 @@ fn a_job_made_of_cards_runs_at_the_agencies_that_have_them() {
     });
     assert!(text.contains("agencies = [\"east\", \"north\", \"south\"]"), "{text}");
     new(&["toy", "--target", "kin"]).refused(&["does not describe \"kin\", but \"kind\""]);
-    new(&["toy", "--target", "x1", "--kind", "count"]).refused(&["\"x1\" can be below 0"]);
+    new(&["toy", "--target", "x1", "--kind", "count"]).refused(&["\"x1\" can be negative"]);
     new(&["toy", "--target", "y", "--exposure", "x2"]).refused(&["no card describes \"x2\""]);
 
     let job = federation.root().join("first.toml");

@@ -1,4 +1,4 @@
-//! A job that was ended goes on in a new one from its last certified model, and everybody can check that it did.
+//! Tests that a new job can continue from an ended job's last certified model, and that this can be verified.
 
 #![allow(clippy::unwrap_used)]
 
@@ -70,7 +70,7 @@ fn a_cancelled_job_goes_on_in_a_new_one_where_its_model_was() {
     write_model(&model, &after.job.plan().layout, &file.parameters, &file.metadata).unwrap();
     verify(&run).refused(&["NOT VERIFIED", KEY_FROM_JOB]);
 
-    // Where its model comes from, the evidence of both jobs proves.
+    // The evidence of both jobs proves the model's origin.
     let release = federation.root().join("release");
     let out = release.to_str().unwrap();
     aggregator.call(&["model", "release", &next, "--out", out]).ok();
@@ -81,7 +81,7 @@ fn a_cancelled_job_goes_on_in_a_new_one_where_its_model_was() {
     assert!(said.contains("the lineage of job toy computed again"), "{said}");
     assert!(!said.contains("none given"), "{said}");
 
-    // The next one, which is done, goes on as well: from a researcher's own machine.
+    // The finished second job can be continued too, from a researcher's own machine.
     let ada = person(aggregator, federation.root(), "researcher", "ada");
     let file = federation.root().join("next.toml");
     let args = ["job", "submit", file.to_str().unwrap(), "--from-job"];
@@ -99,7 +99,7 @@ fn a_cancelled_job_goes_on_in_a_new_one_where_its_model_was() {
     let mut changed = certified.clone();
     changed[certified.len() / 2] ^= 1;
     fs::write(&state, changed).unwrap();
-    verify(&run).refused(&["NOT VERIFIED", "the job to go on from"]);
+    verify(&run).refused(&["NOT VERIFIED", "the job to continue from"]);
     fs::write(&state, certified).unwrap();
     verify(&run).ok();
     fs::copy(run.join("manifest.json"), run.join("start/manifest.json")).unwrap();

@@ -1,5 +1,5 @@
-//! How long a secure round of a short vector takes between real daemons, side by side and far apart. A measurement, which
-//! asserts no time: see "Short rounds" in `docs/reference/results.md`.
+//! The duration of a secure round of a short vector between real daemons, with and without network latency. A
+//! measurement, which asserts no time: see "Short rounds" in `docs/reference/results.md`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -10,11 +10,11 @@ use tributary_tests::lossy::LossyLine;
 
 const AGENCIES: [&str; 10] = ["a0", "a1", "a2", "a3", "a4", "a5", "a6", "a7", "a8", "a9"];
 
-/// For how long rounds run while nobody looks at them.
+/// Duration of the measurement, during which the status is not polled.
 const WATCHED: Duration = Duration::from_secs(5);
 
-/// Milliseconds of a round: the mean by the clock, and the median in the job's record, which leaves out the aggregator's
-/// own writing.
+/// Returns the round time in milliseconds: the wall-clock mean, and the median from the job log, which excludes the
+/// aggregator's writes.
 fn measure(round_trip: Option<Duration>) -> (f64, u64) {
     let mut federation = Federation::enrolled(&AGENCIES);
     let (url, to) = (federation.aggregator.url(), federation.aggregator.address());

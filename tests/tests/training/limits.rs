@@ -74,7 +74,7 @@ fn a_drafted_job_is_accepted_and_another_hears_all_refusals_at_once() {
     federation.aggregator.wait_until_done(&job);
     wait_for("notifications list", &|text| text.contains(&format!("{job} is done")));
     wait_for("catalogue search --json", &|json| json.matches("\"share\": 0.").count() == 3);
-    // The study has room for a smaller job only.
+    // The study's remaining budget fits only a smaller job.
     with_file("job submit", &draft).refused(&["its jobs with this one count"]);
     let second = run(&format!("job new toy --target y --study {study}")).ok();
     federation.aggregator.wait_until_done(&with_file("job submit", &second).last_line());

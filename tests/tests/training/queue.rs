@@ -1,4 +1,4 @@
-//! What an operator sees and does while jobs wait: whether the service runs, who is missing, whose turn it is.
+//! Tests of the job queue as an operator sees it: service status, missing agencies and job order.
 
 #![allow(clippy::unwrap_used)]
 
@@ -30,8 +30,8 @@ fn another_program_on_the_port_is_no_service_and_who_runs_is_said() {
     aggregator.serve();
     let process = format!("as process {}", aggregator.process().id());
     let said = aggregator.call(&["status"]).ok();
-    expect_words("status", &said, &["serving", &process, "0 agencies connected", "no job runs"]);
-    // Its own port is no trouble, and a second one on the same directory is refused.
+    expect_words("status", &said, &["serving", &process, "0 agencies connected", "no job is running"]);
+    // `check-config` accepts that the service holds its own port. A second service on the same directory is rejected.
     aggregator.call(&["check-config"]).ok();
     aggregator.call(&["serve"]).refused(&[&port]);
     aggregator.kill();
@@ -64,9 +64,9 @@ fn jobs_wait_with_a_reason_in_the_order_that_people_give_them() {
     assert_eq!(status["before"], serde_json::json!([held]));
     aggregator.call(&["job", "hold", &held]).ok();
     aggregator.call(&["job", "first", &urgent]).ok();
-    aggregator.call(&["job", "retire", &second]).refused(&["waiting", "over"]);
+    aggregator.call(&["job", "retire", &second]).refused(&["waiting", "has ended"]);
 
-    // What was arranged outlives the service.
+    // Changes to the queue survive a restart.
     aggregator.kill();
     aggregator.serve();
     assert_eq!(aggregator.status(&held)["held"], true);
@@ -84,7 +84,7 @@ fn jobs_wait_with_a_reason_in_the_order_that_people_give_them() {
     aggregator.call(&["job", "release", &held]).ok();
     aggregator.wait_until_done(&held);
 
-    // Out of sight, and all there.
+    // A retired job is hidden from the list, but its data is kept.
     aggregator.call(&["job", "retire", &urgent]).ok();
     assert!(!aggregator.call(&["job", "list"]).ok().contains(&urgent));
     assert!(aggregator.call(&["job", "list", "--all"]).ok().contains(&urgent));

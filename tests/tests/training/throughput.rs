@@ -13,10 +13,10 @@ use tributary_tests::{binaries, eventually, memory, processor_time};
 const JOBS: usize = 10;
 const AGENCIES: usize = 10;
 
-/// Between a node and the aggregator. Nodes mostly wait then, as they do where each has a machine.
+/// Round-trip time between a node and the aggregator. It keeps the nodes mostly idle, as they are on separate machines.
 const ROUND_TRIP: Duration = Duration::from_millis(200);
 
-/// For how long rounds run while nobody looks at them.
+/// Duration of the measurement, during which the status is not polled.
 const WATCHED: Duration = Duration::from_secs(15);
 
 #[test]

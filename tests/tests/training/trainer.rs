@@ -11,7 +11,7 @@ use tributary_tests::{Federation, Node};
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 const POINTS: usize = 36;
 
-/// Noise with a bright upper or lower half.
+/// Generates noisy images with a bright upper or lower half.
 fn images(seed: usize) -> String {
     let columns: Vec<String> = (0..POINTS).map(|i| format!("p{i}")).collect();
     let mut out = format!("{},y\n", columns.join(","));
@@ -47,7 +47,7 @@ tensors = [
 ]
 "#;
 
-/// The tests' job with pictures in the place of columns.
+/// Returns the test job with images instead of columns.
 fn job(federation: &Federation, rounds: u32) -> String {
     let text =
         federation.job(rounds).to_toml().replace("dataset = \"toy\"", "dataset = \"pictures\"");
@@ -100,6 +100,6 @@ fn a_killed_trainer_costs_a_node_nothing_but_time() {
     );
     let status = federation.node("east").call(&["status"]).ok();
     assert!(status.contains("larger models are trained on the CPU"), "{status}");
-    // With the job its program is gone, too.
+    // The trainer process exits when the job ends.
     assert_eq!(trainer(federation.node("east")), None);
 }

@@ -1,6 +1,6 @@
-//! Real nodes learn labels of texts on a real pretrained encoder, which each steward has brought.
+//! Real nodes train a text classifier on a pretrained encoder that each steward has fetched.
 //!
-//! The encoder comes from the model hub; where that cannot be had, the test says so and passes.
+//! The encoder comes from the model hub. If that is unreachable, the test is skipped with a message.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -17,7 +17,7 @@ use tributary_tests::call::{call, call_within};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
-/// What people write of strikes that changed a flight, and of others.
+/// Sample reports of strikes that did and did not affect a flight.
 const SAID: [[&str; 4]; 2] = [
     [
         "no damage was found",
@@ -52,7 +52,7 @@ fn job(federation: &Federation, rounds: u32, text: &str, base: &str) -> String {
     )
 }
 
-/// Finds a job's base at the hub; returns the folder with it, or nothing where it cannot be had.
+/// Resolves a job's base model at the hub and returns its folder, or `None` if it is unavailable.
 fn resolved(root: &Path, job: &str, base: &str) -> Option<(String, PathBuf)> {
     let (file, resolved, cache) =
         (root.join("named.toml"), root.join("job.toml"), root.join("cache"));

@@ -1,4 +1,4 @@
-//! The browser that commands open, as others on the machine see it.
+//! Tests what other local users can see when a command opens a browser.
 
 #![allow(clippy::unwrap_used)]
 
@@ -7,7 +7,7 @@ use std::{env, fs};
 
 use tributary_tests::{Federation, Process, SOON, eventually};
 
-/// Takes the place of the program that opens browsers: writes down its arguments, and what is in the file that they name.
+/// A mock browser launcher that records its arguments and the content of the file that they name.
 const OPENER: &str = "#!/bin/sh\n\
                       { echo \"$@\"; cat \"$1\"; } > \"$HOME/part\"\n\
                       mv \"$HOME/part\" \"$HOME/seen\"\n";

@@ -1,5 +1,5 @@
-//! The aggregator's web pages and a data steward's desk in a real browser: the way of a researcher, a data steward, an
-//! operator and an auditor through all of them, with scripts switched off.
+//! Browser tests of the portal and the desk, as a researcher, a data steward, an operator and an auditor, with
+//! JavaScript disabled.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -16,10 +16,10 @@ use tributary_tests::{python, tool};
 
 use super::walk::Walker;
 
-/// The whole way, on a machine that is busy with other tests.
+/// Timeout for the whole scenario on a busy machine.
 const LIMIT: Duration = Duration::from_secs(600);
 
-/// Says which packages are installed.
+/// The lock file that lists the installed packages.
 const LOCK: &str = "package-lock.json";
 
 #[test]
@@ -61,7 +61,7 @@ pub fn provider() -> Option<PathBuf> {
     let source = tributary_tests::root().join("tests/provider");
     let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join("provider");
     fs::create_dir_all(&home).unwrap();
-    // Both tests may come here at once.
+    // Both tests may run this concurrently.
     let turn = File::create(home.join("turn")).unwrap();
     turn.lock().unwrap();
     for name in ["package.json", LOCK, "provider.mjs"] {

@@ -13,17 +13,17 @@ use serde_json::Value;
 use tributary_tests::call::call_within;
 use tributary_tests::python;
 
-/// What the scripts import, one package of the requirements each.
+/// The modules that the scripts import, one per required package.
 const MODULES: &str = "axe_playwright_python, playwright";
 
-/// Names a browser that is not on the PATH, or none of [`BROWSERS`].
+/// Environment variable that names a browser which is not on the PATH or not in [`BROWSERS`].
 const BROWSER: &str = "TRIBUTARY_CHROMIUM";
 
-/// What Chromium is called.
+/// Executable names of Chromium.
 const BROWSERS: [&str; 4] =
     ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
 
-/// Names the folder that gets the pictures of the guides, below the repository.
+/// Environment variable that names the folder for the guides' screenshots, relative to the repository.
 const PICTURES: &str = "TRIBUTARY_PICTURES";
 
 /// Time for one script, on a machine that is busy with other tests.

@@ -1,4 +1,4 @@
-//! The programs that measure, and how each comes to be there.
+//! The benchmark programs, and how each is built or installed.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,8 +10,8 @@ use crate::setup::{self, Plan};
 use crate::support::command::{self, cargo, executable};
 use crate::support::repo::Repo;
 
-/// The variable and value that the service unit of a node sets: glibc keeps the memory of
-/// vectors and asks for huge pages. What is measured runs as what is installed.
+/// The allocator setting of the node's systemd unit, so that benchmarks match installations: glibc retains freed vector
+/// memory and uses huge pages.
 const ALLOCATOR: (&str, &str) = (
     "GLIBC_TUNABLES",
     "glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:\
@@ -34,7 +34,7 @@ pub enum Program {
 }
 
 impl Program {
-    /// Builds or installs it; returns what is to be started. `out` is the folder of results.
+    /// Builds or installs the program and returns its executable. `out` is the results folder.
     pub fn prepare(self, repo: &Repo, out: &Path) -> Result<PathBuf> {
         let (name, what) = match self {
             Self::Secagg => ("secagg-bench", "-p simulate -p tributary-benchmarks --bin"),
@@ -42,7 +42,7 @@ impl Program {
                 "load-bench",
                 "-p simulate -p tributary-benchmarks -p tributary-server --bin aggregator --bin",
             ),
-            // opendp stands outside the workspace, and so does what is built with it.
+            // opendp and the programs that use it are outside the workspace.
             Self::Samplers => (
                 "dp-bench",
                 "--manifest-path dp/oracle/Cargo.toml --target-dir target/oracle --bin",
@@ -56,7 +56,7 @@ impl Program {
         executable(&command::build(&mut release_build(repo, what, name))?, name)
     }
 
-    /// Its command, where `path` is what [`Self::prepare`] returned.
+    /// Returns the command that runs the program. `path` is the result of [`Self::prepare`].
     pub fn command(self, path: &Path, repo: &Repo, out: &Path) -> Command {
         let mut command = Command::new(path);
         match self {
@@ -65,15 +65,14 @@ impl Program {
                 .envs([tributary_launcher::AGGREGATOR_ALLOCATOR])
                 .envs(path.parent().map(|folder| ("TRIBUTARY_TEST_BINARIES", folder))),
             Self::Samplers => &mut command,
-            // Without our allocator's setting: as its users run it.
+            // A peer runs with its default allocator settings, as its users run it.
             Self::Script(peer, script) => return peer.command(path, script, repo, out),
         };
         command
     }
 }
 
-/// With `simulate` among the packages, dependencies have the features of `pip install .`: what that has compiled is
-/// not compiled again.
+/// Including the package `simulate` selects the same features as `pip install .`, so its build artefacts are reused.
 fn release_build(repo: &Repo, what: &str, name: &str) -> Command {
     let args = ["build", "--locked", "--release", "--message-format=json-render-diagnostics"];
     cargo(repo, args.into_iter().chain(what.split(' ')).chain([name]))

@@ -18,7 +18,7 @@ use crate::support::command::describe;
 use crate::support::repo::Repo;
 use crate::support::{interrupt, ui};
 
-/// Longer than any cell takes on a slow machine: beyond it, it hangs.
+/// Timeout of a cell, longer than any takes on a slow machine.
 const LIMIT: Duration = Duration::from_secs(40 * 60);
 
 /// One call of one program.
@@ -26,27 +26,27 @@ const LIMIT: Duration = Duration::from_secs(40 * 60);
 pub struct Cell {
     /// Unique name, as `--cells`, logs and errors spell it.
     pub name: String,
-    /// What is called.
+    /// The program to run.
     pub program: Program,
-    /// Its arguments, with blanks between them.
+    /// The program's arguments, separated by spaces.
     pub arguments: String,
-    /// Lines that it has to print: fields with their values, and a field that holds a time.
+    /// The required output lines: the field values that identify each, and the name of its timing field.
     wanted: Vec<(Value, &'static str)>,
 }
 
 impl Cell {
-    /// A cell of which nothing is asked yet.
+    /// Creates a cell with no required output.
     pub fn new(name: impl Into<String>, program: Program, arguments: impl Into<String>) -> Self {
         Self { name: name.into(), program, arguments: arguments.into(), wanted: Vec::new() }
     }
 
-    /// It fails unless it prints a line with these fields, and with a time in `field`.
+    /// Requires an output line with these fields and a time in `field`.
     pub fn wants(mut self, fields: Value, field: &'static str) -> Self {
         self.wanted.push((fields, field));
         self
     }
 
-    /// Its lines, out of what it printed. What does not begin with `{` is talk.
+    /// Parses and checks the cell's output. Lines that do not start with `{` are ignored.
     pub fn read(&self, output: &str) -> Result<Vec<Value>> {
         let lines = output.lines().map(str::trim).filter(|line| line.starts_with('{'));
         let parse = |line: &str| {
@@ -89,7 +89,7 @@ pub fn run(
     conclude(&out.join(format!("{name}.json")), file, &failed)
 }
 
-/// A cell without a result, and what happened.
+/// The name and error of a failed cell.
 type Failure = (String, String);
 
 /// Runs the cells one after the other; returns their lines.
@@ -118,7 +118,7 @@ fn measure(
     Ok((lines, failed))
 }
 
-/// Writes and prints what there is: what was not measured is absent or empty. Readers never see half of the file.
+/// Writes the results atomically and prints them. Missing measurements are absent or empty.
 fn conclude(path: &Path, mut file: Value, failed: &[Failure]) -> Result<()> {
     file["failed"] =
         failed.iter().map(|(cell, error)| json!({"cell": cell, "error": error})).collect();
@@ -141,7 +141,7 @@ mod tests {
 
     use super::*;
 
-    /// A stand-in for a program, by its first argument.
+    /// A mock benchmark program whose first argument selects its behaviour.
     const FAKE: &str = r#"
         echo "some talk"
         case "$0" in

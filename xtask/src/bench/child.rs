@@ -1,4 +1,4 @@
-//! One measured program from its start to its end, with everything it starts in turn.
+//! Runs benchmark programs and cleans up their child processes.
 //!
 //! Each has a process group of its own. Ctrl-C therefore reaches this program alone, which then
 //! ends the whole group: a benchmark's node processes, or Ray's workers, must not stay behind and
@@ -76,8 +76,8 @@ impl Drop for Group {
             while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {
                 std::thread::sleep(POLL);
             }
-            // Also where the leader is gone: what it started may not be. Nothing can be done
-            // about a failure here: either nobody is left, or they cannot be killed.
+            // Children may outlive the group leader. A failure is ignored: either no process is left, or it cannot be
+            // killed.
             self.signal(Signal::SIGKILL);
         }
         let _ = self.child.wait();

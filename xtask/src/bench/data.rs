@@ -15,13 +15,13 @@ use crate::support::repo::Repo;
 /// The package.
 const PACKAGE: &str = "vega-datasets@3.2.1";
 
-/// SHA-256 of what npm makes of it.
+/// SHA-256 of the archive that `npm pack` writes.
 const PACKAGE_SHA256: &str = "6f72fda460a9863fae5fcb32f85bcd49e1761fdea6dc6cf9f4962472881cc5a3";
 
-/// The file in it.
+/// Path of the Parquet file in the archive.
 const MEMBER: &str = "package/data/flights-3m.parquet";
 
-/// Its SHA-256.
+/// SHA-256 of the Parquet file.
 const FILE_SHA256: &str = "dbeb920c90f59b6ccaff823dcc3d08f25a97fa1ce128d93f40be4e931f5900b0";
 
 /// Fetches the file and runs the reader over it.

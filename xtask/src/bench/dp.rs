@@ -10,7 +10,7 @@ use super::figures::{over, times};
 use super::peers::OPACUS;
 use crate::support::repo::Repo;
 
-/// Parameters at which samplers have to be timed.
+/// Noise scales at which the samplers are timed.
 const SIGMAS: [&str; 4] = ["10", "100", "1000", "100000"];
 /// The networks that both sides train.
 const MODELS: [&str; 3] = ["cnn", "mlp", "embedding"];
@@ -37,8 +37,8 @@ const FIGURES: [(&str, &str, &str); 8] = [
         cargo xtask bench dp --peers"
 )]
 pub struct DpArgs {
-    /// Also what peers' users call: opendp's whole measurement beside its bare sampler, and Opacus's
-    /// steps beside ours. Opacus comes from PyPI with PyTorch: some gigabytes, once.
+    /// Also time opendp's full measurement API and Opacus's training steps. The first run downloads Opacus and PyTorch
+    /// from PyPI (several gigabytes).
     #[arg(long)]
     peers: bool,
     /// Fewer samples and repeats.

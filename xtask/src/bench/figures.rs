@@ -1,4 +1,4 @@
-//! From the lines of measured programs to figures, and from figures to the terminal. Knows no benchmark.
+//! Derives figures from the output lines of any benchmark, and formats them for the terminal.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub fn time(line: &Value, field: &str) -> Option<f64> {
     line[field].get("median").unwrap_or(&line[field]).as_f64().filter(|time| *time > 0.0)
 }
 
-/// The times in a field of one kind of lines, by the text in their field `key`.
+/// Returns the times in `field` of the lines of `bench`, indexed by their `key` field.
 pub fn times(lines: &[Value], bench: &str, key: &str, field: &str) -> ByKey {
     let kind = lines.iter().filter(|line| line["bench"] == bench);
     kind.filter_map(|line| Some((line[key].as_str()?.to_owned(), time(line, field)?))).collect()
@@ -31,7 +31,7 @@ pub fn over(theirs: &ByKey, ours: &ByKey) -> ByKey {
     theirs.iter().filter_map(entry).collect()
 }
 
-/// A quotient, to three digits after the point, if it is a number.
+/// Returns the quotient rounded to three decimals, or `None` if it is not finite.
 pub fn ratio(above: f64, below: f64) -> Option<f64> {
     let quotient = above / below;
     quotient.is_finite().then(|| (quotient * 1000.0).round() / 1000.0)
@@ -55,7 +55,7 @@ fn shown(value: &Value) -> Option<String> {
             .map(|x| if x < 100.0 { format!("{x:.3}") } else { format!("{x:.0}") });
     };
     let mut cells: Vec<_> = map.iter().collect();
-    // Ten nodes before a hundred.
+    // Sort numerically, so that 10 precedes 100.
     cells.sort_by_key(|(key, _)| (key.bytes().take_while(u8::is_ascii_digit).count(), *key));
     let cells = cells.into_iter().map(|(key, value)| Some(format!("{key}: {}", shown(value)?)));
     Some(cells.collect::<Option<Vec<_>>>()?.join(", ")).filter(|text| !text.is_empty())

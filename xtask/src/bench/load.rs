@@ -1,5 +1,5 @@
-//! `cargo xtask bench load`: what many agencies cost the aggregator: idle sessions with the real daemon,
-//! and a round of many agencies over mutual TLS. Memory is the aggregator's, as the system counts it.
+//! `cargo xtask bench load`: the aggregator's resource usage with many idle sessions, and in a round of many agencies
+//! over mutual TLS. Memory is as reported by the operating system.
 
 use anyhow::Result;
 use clap::Args;
@@ -15,16 +15,16 @@ use crate::support::repo::Repo;
 #[derive(Debug, Args)]
 #[command(after_help = "Results: target/bench/load.json. Logs: target/bench/logs.")]
 pub struct LoadArgs {
-    /// Idle sessions.
+    /// Number of idle sessions.
     #[arg(long, default_value_t = 500, value_name = "N")]
     idle: u32,
-    /// Seconds that they are held.
+    /// Seconds for which the sessions stay open.
     #[arg(long, default_value_t = 30, value_name = "S")]
     hold: u32,
-    /// Agencies of the round; 0 leaves it out.
+    /// Number of agencies in the round; 0 skips the round.
     #[arg(long, default_value_t = 100, value_name = "N")]
     agencies: u32,
-    /// Parameters of its model.
+    /// Number of model parameters in the round.
     #[arg(long, default_value_t = 1_000_000, value_name = "N")]
     parameters: u32,
 }

@@ -1,4 +1,4 @@
-//! On what and from what the figures come: the machine and the commit.
+//! Describes the machine and the commit of a benchmark run.
 
 use std::fs;
 use std::process::Command;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::support::command::capture;
 use crate::support::repo::Repo;
 
-/// This machine, from Linux' `/proc`. What cannot be told is `unknown` or zero: a benchmark does not fail for it.
+/// Describes this machine from Linux's `/proc`. Unavailable values are `unknown` or zero and do not fail the benchmark.
 pub fn describe() -> Value {
     let read = |path| fs::read_to_string(path).unwrap_or_else(|_| unknown());
     json!({

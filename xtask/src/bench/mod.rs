@@ -1,7 +1,7 @@
-//! `cargo xtask bench`: measures on this machine, from the same commit, optionally beside a peer.
+//! `cargo xtask bench`: benchmarks the current commit on this machine, optionally against another system (a peer).
 //!
-//! It starts programs and reads the JSON lines that they print; it uses none of their code. What
-//! is comparable with what, and what is not, is in `benchmarks/README.md`.
+//! It starts programs and reads their JSON lines, and uses none of their code. `benchmarks/README.md` explains which
+//! figures are comparable.
 
 mod build;
 mod cell;
@@ -27,7 +27,7 @@ pub struct BenchArgs {
     benchmark: Benchmark,
 }
 
-/// What to measure.
+/// The benchmark to run.
 #[derive(Debug, Subcommand)]
 enum Benchmark {
     /// Secure aggregation: masks, one node's computation, rounds over real connections.

@@ -1,4 +1,4 @@
-//! Other systems beside us, each in a virtual environment of its own with pinned versions.
+//! The systems that benchmarks compare with, each in its own virtual environment with pinned versions.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,20 +10,20 @@ use super::child;
 use crate::support::repo::Repo;
 use crate::support::venv::Venv;
 
-/// PyTorch and its libraries are some gigabytes.
+/// Timeout for an installation. PyTorch and its libraries take several gigabytes.
 const INSTALL_LIMIT: Duration = Duration::from_secs(60 * 60);
 
 /// A system that is measured by scripts in `benchmarks`.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub struct Peer {
     name: &'static str,
-    /// Folder of its environment, among the results.
+    /// Folder of the virtual environment, inside the results folder.
     venv: &'static str,
     /// Folder of its scripts, below `benchmarks`.
     folder: &'static str,
     /// File of its requirements, beside the scripts.
     requirements: &'static str,
-    /// Python that works if they are installed.
+    /// Python code that succeeds if the requirements are installed.
     probe: &'static str,
     env: &'static [(&'static str, &'static str)],
 }
@@ -71,7 +71,7 @@ impl Peer {
         command.arg(self.scripts(repo).join(script)).envs(self.env.iter().copied());
         // Ray's workers import the apps by name.
         command.env("PYTHONPATH", self.scripts(repo));
-        // Flower's own files stay out of the person's home, Python's out of the scripts.
+        // Keep Flower's files out of the user's home, and bytecode out of the scripts' folder.
         command.env("FLWR_HOME", out.join("flower")).env("PYTHONDONTWRITEBYTECODE", "1");
         command
     }
@@ -131,7 +131,7 @@ mod tests {
         fs::create_dir_all(venv.join("bin")).unwrap();
         fs::write(FLOWER.scripts(&repo).join(FLOWER.requirements), "flwr==1\n").unwrap();
         let install = || FLOWER.install(&repo, dir.path());
-        // The stamp alone does not do: its Python must run.
+        // The stamp is not sufficient: the environment's Python must also run.
         fs::write(venv.join(STAMP), "flwr==1\n").unwrap();
         assert!(install().unwrap_err().to_string().contains("cannot install Flower"));
         std::os::unix::fs::symlink("/bin/true", venv.join("bin/python")).unwrap();

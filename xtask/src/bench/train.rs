@@ -1,4 +1,5 @@
-//! `cargo xtask bench train`: tokens a second of decoders, private and not, beside PyTorch and Opacus.
+//! `cargo xtask bench train`: decoder training throughput in tokens per second, with and without privacy, compared with
+//! PyTorch and Opacus.
 
 use anyhow::Result;
 use clap::Args;
@@ -24,10 +25,10 @@ const MODELS: [&str; 2] = ["1m", "25m"];
         `opacus_hooks_tokens_per_second` (its default)."
 )]
 pub struct TrainArgs {
-    /// Measure PyTorch and Opacus beside us. They come from PyPI: some gigabytes, once.
+    /// Also measure PyTorch and Opacus. The first run downloads them from PyPI (several gigabytes).
     #[arg(long)]
     peers: bool,
-    /// Timed steps of each.
+    /// Number of timed steps per measurement.
     #[arg(long, value_name = "N", default_value_t = 7, value_parser = clap::value_parser!(u32).range(3..=100))]
     repeats: u32,
     /// Only this decoder: 1m or 25m.
@@ -61,7 +62,7 @@ const FIGURES: [(&str, &str, &str); 5] = [
     ("opacus_hooks_tokens_per_second", "lm_peer", "opacus_hooks_tokens_per_second"),
 ];
 
-/// Maps by model, of what was measured.
+/// Collects the measurements into maps keyed by model.
 fn figures(lines: &[Value]) -> Value {
     let mut file = json!({"lines": lines});
     for (key, bench, field) in FIGURES {

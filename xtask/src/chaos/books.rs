@@ -1,5 +1,5 @@
-//! An agency's budget book checked against the aggregator's record: whatever is in a certified sum was
-//! paid for exactly once, and nothing else was.
+//! Checks an agency's budget ledger against the job log: every contribution to a certified sum was charged exactly
+//! once, and no impossible attempt was charged.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use anyhow::{Context, Result};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// A certified round in the record.
+/// A certified round in the job log.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Round {
-    /// Its number, from 0.
+    /// The round number, from 0.
     pub round: u32,
     /// The attempt that succeeded.
     pub attempt: u16,
@@ -18,28 +18,28 @@ pub struct Round {
     pub survivors: Vec<String>,
 }
 
-/// The certified rounds of a record, in its order.
+/// Parses the certified rounds of a job log, in order.
 pub fn rounds(record: &str) -> Result<Vec<Round>> {
     let mut out = Vec::new();
     for line in record.lines() {
-        let entry: Value = serde_json::from_str(line).context("a line of the record is no JSON")?;
+        let entry: Value = serde_json::from_str(line).context("a line of the job log is not JSON")?;
         if entry["kind"] == "round" {
             let body = entry["body"].clone();
             out.push(
                 serde_json::from_value(body)
-                    .context("an entry of the record is not a valid round")?,
+                    .context("an entry of the job log is not a valid round")?,
             );
         }
     }
     Ok(out)
 }
 
-/// What an agency has charged and noted as sent, per job.
+/// The charges and sent uploads in an agency's budget ledger.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Book {
     /// Job, round and attempt of every charge, in order.
     charges: Vec<(String, u32, u16)>,
-    /// The same of every upload that was noted as sent.
+    /// Job, round and attempt of every upload that was recorded as sent.
     sent: Vec<(String, u32, u16)>,
 }
 
@@ -48,7 +48,7 @@ impl Book {
     pub fn parse(export: &str) -> Result<Self> {
         let mut book = Self::default();
         for line in export.lines() {
-            let entry: Value = serde_json::from_str(line).context("a line of a book is no JSON")?;
+            let entry: Value = serde_json::from_str(line).context("a line of a budget ledger is not JSON")?;
             let body = &entry["body"];
             let (list, from) = match entry["kind"].as_str() {
                 Some("budget-charged") => (&mut book.charges, &body["charge"]),
@@ -63,12 +63,12 @@ impl Book {
         Ok(book)
     }
 
-    /// Charges of a job.
+    /// Returns the number of charges for a job.
     pub fn attempts(&self, job: &str) -> u64 {
         self.charges.iter().filter(|(j, ..)| j == job).count() as u64
     }
 
-    /// What is wrong with a job's entries: charged too much, and too little.
+    /// Returns descriptions of a job's overcharges and undercharges.
     pub fn check(&self, agency: &str, job: &str, rounds: &[Round]) -> (Vec<String>, Vec<String>) {
         let (mut over, mut under) = (Vec::new(), Vec::new());
         let mut count: BTreeMap<(u32, u16), u32> = BTreeMap::new();
@@ -80,13 +80,13 @@ impl Book {
             if *times > 1 {
                 over.push(format!("{agency}: round {round}, attempt {attempt}: {times} charges"));
             }
-            // An attempt that broke leaves no trace where the aggregator died with it.
+            // A failed attempt is missing from the job log if the aggregator crashed during it.
             let may_be = match certified.get(round) {
                 Some(entry) => *attempt <= entry.attempt,
                 None => *round as usize == rounds.len(),
             };
             if !may_be {
-                let text = format!("{agency}: round {round}, attempt {attempt}: never was");
+                let text = format!("{agency}: round {round}, attempt {attempt}: charged, but never run");
                 over.push(text);
             }
         }
@@ -130,14 +130,14 @@ mod tests {
     #[test]
     fn a_book_must_fit_the_record() {
         let sent = r#"{"kind":"budget-sent","body":{"job":"j","round":1,"attempt":0}}"#.to_owned();
-        // An attempt that broke, the two that count, and one that may still run.
+        // One failed attempt, the two certified ones, and one that may still be running.
         let good = vec![charge(0, 0), charge(0, 1), charge(1, 0), sent, charge(2, 0)];
         assert_eq!(check(&good), (0, 0));
-        // Twice; after the round was certified; of a round that nobody got to.
+        // Invalid charges: a duplicate, one after the round was certified, and one for a round that was never reached.
         for wrong in [charge(0, 1), charge(1, 1), charge(3, 0)] {
             assert_eq!(check(&[good.clone(), vec![wrong]].concat()), (1, 0));
         }
-        // In the sum and noted as sent without a charge.
+        // A vector that is in the sum and logged as sent, but has no charge.
         let short: Vec<_> = good.iter().filter(|l| **l != charge(1, 0)).cloned().collect();
         assert_eq!(check(&short), (0, 2));
     }

@@ -1,5 +1,5 @@
-//! What is killed next and when things happen, from a seed (splitmix64, Steele et al. 2014). Decides
-//! and touches no process.
+//! Seeded random choice of kill targets and times (splitmix64, Steele et al. 2014). This module does not act on
+//! processes.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 #[derive(Debug, Clone)]
 pub struct Draw(u64);
 
-/// Whom the next SIGKILL hits.
+/// The target of the next SIGKILL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Victim {
     /// The aggregator.
@@ -19,7 +19,7 @@ pub enum Victim {
 }
 
 impl Draw {
-    /// A source that follows from `seed`.
+    /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -32,12 +32,12 @@ impl Draw {
         z ^ (z >> 31)
     }
 
-    /// Below `end`.
+    /// Returns a random number below `end`.
     pub fn below(&mut self, end: u64) -> u64 {
         self.next() % end.max(1)
     }
 
-    /// One in ten hits all, three in ten the aggregator, the rest a node.
+    /// Chooses all processes with probability 0.1, the aggregator with 0.3, and otherwise one node.
     pub fn victim(&mut self, nodes: usize) -> Victim {
         match self.below(10) {
             0 => Victim::All,
@@ -46,7 +46,7 @@ impl Draw {
         }
     }
 
-    /// Up to so many milliseconds.
+    /// Returns a random duration of at most `max` milliseconds.
     pub fn millis(&mut self, most: u64) -> Duration {
         Duration::from_millis(self.below(most + 1))
     }

@@ -1,5 +1,4 @@
-//! The federation of a chaos run: setting it up, killing its processes and starting them again, and what their
-//! command lines say afterwards.
+//! The federation of a chaos run: set-up, killing and restarting processes, and exporting evidence.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,22 +12,22 @@ use super::draw::Victim;
 use super::job::{AGENCIES, DATASET};
 use super::objects::{ObjectStore, Outage};
 
-/// Records of each agency.
+/// Number of records per agency.
 const RECORDS: usize = 300;
 
 /// An aggregator and its nodes, some of them dead at the moment.
 #[derive(Debug)]
 pub struct Federation {
-    /// Its processes.
+    /// The federation's processes.
     pub processes: tributary_launcher::Federation,
     simulate: PathBuf,
     work: PathBuf,
     logs: PathBuf,
-    /// Who is to be started again, and when.
+    /// The scheduled restarts.
     due: Vec<(Instant, Who)>,
-    /// Processes of the aggregator are killed in turn.
+    /// Round-robin counter that selects the next aggregator process to kill.
     turn: usize,
-    /// Of a cluster.
+    /// The object store, if the aggregator is a cluster.
     objects: Option<ObjectStore>,
     /// When the object store's outage ends, while it has one.
     outage_ends: Option<Instant>,
@@ -77,12 +76,13 @@ impl Federation {
         })
     }
 
-    /// Where models and sums are kept.
+    /// Returns the kind of storage for models and sums.
     pub fn object_store(&self) -> &'static str {
         self.objects.as_ref().map_or("database", ObjectStore::kind)
     }
 
-    /// Makes the object store fail for so long; false if there is none, or it fails already.
+    /// Starts an object store outage of the given length. Returns false if there is no store or an outage is in
+    /// progress.
     pub fn begin_outage(&mut self, outage: Outage, length: Duration) -> Result<bool> {
         let Some(objects) = self.objects.as_ref().filter(|_| self.outage_ends.is_none()) else {
             return Ok(false);
@@ -97,7 +97,7 @@ impl Federation {
         self.outage_ends.is_some()
     }
 
-    /// Kills; whoever is hit is started again after the pause. Returns how many died.
+    /// Kills `victim` and schedules its restart after `pause`. Returns the number of processes killed.
     pub fn kill(&mut self, victim: Victim, pause: Duration) -> Result<u32> {
         let back = Instant::now() + pause;
         let nodes = (0..self.processes.nodes.len()).map(Who::Node);
@@ -121,7 +121,7 @@ impl Federation {
         Ok(killed)
     }
 
-    /// Starts the processes that are due, and ends an outage that is. With `all`, everything is due.
+    /// Restarts processes and ends the outage if their time has come, or unconditionally with `all`.
     pub fn revive(&mut self, all: bool) -> Result<()> {
         let now = Instant::now();
         if self.outage_ends.take_if(|ends| all || *ends <= now).is_some() {
@@ -139,8 +139,7 @@ impl Federation {
         self.processes.aggregator.submit(&file)
     }
 
-    /// Exports a job's evidence with its model, and has it verified. The folder, and what the
-    /// verifier holds against it.
+    /// Exports and verifies a job's evidence and model. Returns the folder and the verifier's error, if any.
     pub fn verified(&self, job: &str) -> Result<(PathBuf, Option<String>)> {
         let out = self.work.join("evidence").join(job);
         let model = out.join("model.safetensors");

@@ -1,14 +1,14 @@
-//! The jobs of the chaos runs. Little budget, so that many fit one limit; a sum that a wrong mask has gone into is
-//! thousands away all the same.
+//! The jobs of a chaos run. Their epsilon is small, so that many fit one budget. A wrong mask still shifts a sum by
+//! thousands, far more than the noise.
 
 use tributary_launcher::Job;
 
 /// The agencies.
 pub const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
-/// The dataset's name at each of them.
+/// The dataset's name at every agency.
 pub const DATASET: &str = "chaos";
 
-/// What is not as in a test: no round of statistics, and many attempts, since processes die all the time.
+/// Changes to the standard test job: no statistics round, and many attempts, because processes are killed constantly.
 const CHANGES: [(&str, &str); 4] = [
     ("max = 2.0", "max = 2.0\nscaling = \"unit\""),
     ("sampling_rate = 0.1", "sampling_rate = 0.5"),

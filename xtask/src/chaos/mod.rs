@@ -1,9 +1,9 @@
-//! `cargo xtask chaos`: a federation of real processes that are killed without warning, over and
-//! over, and whether anything is lost, released twice or paid for wrongly.
+//! `cargo xtask chaos`: repeatedly kills the processes of a real federation, and checks that nothing is lost, released
+//! twice or charged wrongly.
 //!
-//! Two jobs overlap at the same agencies. At times drawn from a seed a process (or all of them at once) gets
-//! SIGKILL and is started again a moment later, and a cluster's object store fails. Afterwards the evidence and every agency's budget
-//! book are read as an auditor would, through the command lines. It uses none of the binaries' code.
+//! Two jobs overlap at the same agencies. At seeded random times, one or all processes get SIGKILL and are restarted,
+//! and a cluster's object store fails. Afterwards the evidence and every budget ledger are audited through the command
+//! lines, without using the programs' code.
 
 mod books;
 mod draw;
@@ -29,26 +29,27 @@ use draw::Draw;
 use federation::Federation;
 use summary::Summary;
 
-/// What a run leaves in its folder, which the next one empties.
+/// The entries that a run writes into its folder, and that the next run deletes.
 const OWN: [&str; 3] = ["federation", "logs", "summary.json"];
 
 /// Kill processes of a real federation until enough have died.
 #[derive(Debug, Args)]
 pub struct ChaosArgs {
-    /// Processes to kill.
+    /// Number of processes to kill.
     #[arg(long, value_name = "N", default_value_t = 200)]
     pub kills: u32,
-    /// Processes of the aggregator. Several share a PostgreSQL, and the one that has the job is also frozen, or stays dead
-    /// until another has taken it. They also share a bucket that fails now and then; without SeaweedFS, a folder.
+    /// Number of aggregator processes. Several share one PostgreSQL database, and the job's owner is also frozen or
+    /// kept down until another takes over. They also share a bucket (a folder without SeaweedFS) that fails
+    /// occasionally.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=8))]
     pub aggregators: u8,
-    /// What is killed when follows from this number, as far as the machine keeps time.
+    /// Seed for the targets and times of kills. Exact timing also depends on the machine.
     #[arg(long, value_name = "S", default_value_t = 1)]
     pub seed: u64,
     /// Training rounds of each job.
     #[arg(long, value_name = "N", default_value_t = 30, value_parser = clap::value_parser!(u32).range(3..=1000))]
     pub rounds: u32,
-    /// Where the summary, the logs and, after a failure, all data directories go.
+    /// Folder for the summary, the logs and, after a failure, all data directories.
     #[arg(long, value_name = "DIR", default_value = "target/chaos")]
     pub out: PathBuf,
     /// Build profile of the programs.
@@ -64,7 +65,7 @@ pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
     let out = repo.root().join(&args.out);
     let mut there = out.read_dir().into_iter().flatten().flatten();
     if let Some(other) = there.find(|entry| OWN.iter().all(|name| entry.file_name() != *name)) {
-        bail!("{} is not of an earlier chaos run: name another --out", other.path().display());
+        bail!("{} is not from an earlier chaos run: name another --out", other.path().display());
     }
     files::remove_folder(&out)?;
     files::make_folder(&out)?;

@@ -1,5 +1,5 @@
-//! The parameters in a released model file, as far as two models are to be compared: the safetensors
-//! format has a length, a JSON header and little-endian numbers.
+//! Reads the parameters of a safetensors file (a length, a JSON header and little-endian numbers), in order to compare
+//! two models.
 
 use std::path::Path;
 
@@ -25,7 +25,7 @@ fn parse(bytes: &[u8]) -> Result<Vec<f32>> {
             continue;
         }
         let offset = |i: usize| tensor["data_offsets"][i].as_u64();
-        let (from, to) = offset(0).zip(offset(1)).context("a tensor has no place")?;
+        let (from, to) = offset(0).zip(offset(1)).context("a tensor has no offsets")?;
         let range = usize::try_from(from)?..usize::try_from(to)?;
         let part = data.get(range).with_context(|| format!("{name} is cut off"))?;
         let (numbers, left) = part.as_chunks::<4>();

@@ -31,7 +31,7 @@ pub enum ObjectStore {
     Bucket {
         /// Runs until it is dropped.
         _server: S3,
-        /// The outage that the relay plays.
+        /// The outage that the relay currently simulates.
         outage: Arc<Mutex<Option<Outage>>>,
     },
     /// A folder.
@@ -39,7 +39,7 @@ pub enum ObjectStore {
 }
 
 impl ObjectStore {
-    /// Starts one, and returns it with its lines for `[store]`. Files go into `work`.
+    /// Starts an object store, and returns it with its lines for `[store]`. Files go into `work`.
     pub fn start(work: &Path) -> Result<(Self, String)> {
         files::make_folder(work)?;
         let Some(server) = S3::start_if_installed()? else {
@@ -103,7 +103,7 @@ fn start_relay(server: SocketAddr, outage: &Arc<Mutex<Option<Outage>>>) -> Resul
     Ok(address)
 }
 
-/// Copies one direction of a connection. A refusal may so cut a request, or the answer to one that was carried out.
+/// Copies one direction of a connection. An outage may cut a request, or the response to one that was executed.
 fn copy(mut from: &TcpStream, mut to: &TcpStream, outage: &Mutex<Option<Outage>>) {
     let current = || *outage.lock().unwrap_or_else(PoisonError::into_inner);
     let _ = to.set_nodelay(true);

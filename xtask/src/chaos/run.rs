@@ -1,4 +1,4 @@
-//! Overlapping jobs while processes die, and what is checked afterwards.
+//! Runs overlapping jobs while processes are killed, and checks the results.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -18,25 +18,25 @@ use super::takeover;
 use crate::support::interrupt;
 use crate::support::watch::Watch;
 
-/// Without a finished round for this long after the last kill, something is stuck.
+/// The run counts as stuck if no round finishes for this long after the last kill.
 const STALL: Duration = Duration::from_secs(120);
-/// A parameter may differ from the undisturbed model's by this much: noise, and who was in a sum.
-/// A sum that a wrong mask has gone into is uniform over all lanes, which is thousands away.
+/// Maximum difference of a parameter from the undisturbed model, allowing for noise and dropouts. A wrong mask makes
+/// the sum uniformly random, which gives differences in the thousands.
 const FAR: f64 = 20.0;
-/// Longest time between two kills, and until a dead process is started again, milliseconds.
+/// Maximum time between two kills, and before a restart, in milliseconds.
 const CALM: u64 = 700;
 const DEAD: u64 = 500;
-/// Jobs that train at a time: as many as a node takes by default.
+/// Number of concurrent jobs, equal to a node's default limit.
 const AT_ONCE: usize = 2;
-/// The object store fails once in so many kills, for a second and up to so many milliseconds more.
+/// Number of kills per object store outage. An outage lasts one second plus up to `MAX_EXTRA_OUTAGE_MS`.
 const KILLS_PER_OUTAGE: u32 = 12;
 const OUTAGE: u64 = 6000;
-/// Disturbances after which a job may certify a round in peace. Each can cost it an attempt, and it has sixteen for a round,
-/// so kills at a fixed pace would fail it on a slow machine without any defect.
+/// Maximum number of disturbances until a job certifies its next round. Each can cost it an attempt, and it has sixteen
+/// for a round, so kills at a fixed pace would fail it on a slow machine without any defect.
 const MAX_DISTURBANCES_PER_ROUND: u32 = 6;
 const POLL: Duration = Duration::from_millis(60);
 
-/// Runs a job with nobody disturbing it; returns its model.
+/// Runs a job without faults and returns its model.
 pub fn undisturbed(federation: &mut Federation, rounds: u32) -> Result<Vec<f32>> {
     let id = federation.submit(&job::text(0, rounds))?;
     let mut watch = Watch::new(&id, STALL);
@@ -55,11 +55,11 @@ pub fn undisturbed(federation: &mut Federation, rounds: u32) -> Result<Vec<f32>>
     model::parameters(&folder.join("model.safetensors"))
 }
 
-/// A disturbed job that is not over.
+/// An unfinished job that is subject to fault injection.
 struct OpenJob {
     id: String,
     watch: Watch,
-    /// Certified rounds at the last look.
+    /// Number of certified rounds at the last poll.
     round: u32,
     /// Whether it has certified a round while another job had rounds too.
     has_overlapped: bool,
@@ -67,7 +67,7 @@ struct OpenJob {
     disturbances: u32,
 }
 
-/// Keeps jobs running while processes die, until enough have; adds what came of it to the summary.
+/// Runs jobs until the requested number of processes has been killed, and adds the results to `summary`.
 pub fn disturbed(
     federation: &mut Federation,
     args: &ChaosArgs,
@@ -150,7 +150,7 @@ fn disturb(
         }
     }
     let victim = draw.victim(federation.processes.nodes.len());
-    // One for four kills of the aggregator, since each takes a quarter of a minute.
+    // Force one takeover per four aggregator kills, because each takes about 15 seconds.
     let is_due = 4 * summary.takeover_seconds.len() <= summary.kills_of_the_aggregator as usize;
     let is_cluster = federation.processes.cluster.is_some();
     if is_cluster && victim == Victim::Aggregator && is_due && !federation.has_outage() {
@@ -172,7 +172,7 @@ fn disturb(
     Ok(())
 }
 
-/// Checks a job that is over, and says in a line what came of it.
+/// Checks a finished job and prints its result.
 fn finish(
     federation: &Federation,
     job: &OpenJob,
@@ -196,7 +196,7 @@ fn finish(
     Ok(())
 }
 
-/// Holds the evidence against itself and against every agency's book.
+/// Verifies the evidence and compares it with every agency's budget ledger.
 fn check(
     federation: &Federation,
     id: &str,
@@ -219,11 +219,11 @@ fn check(
             .findings
             .push(format!("{id}: the model is {distance} away from the undisturbed one"));
     }
-    let record = fs::read_to_string(folder.join("rounds.jsonl")).context("no record")?;
+    let record = fs::read_to_string(folder.join("rounds.jsonl")).context("cannot read the job log")?;
     let rounds = rounds(&record)?;
     if rounds.len() as u64 != u64::from(round) {
         summary.lost_rounds += u64::from(round).abs_diff(rounds.len() as u64);
-        summary.findings.push(format!("{id}: {} of {round} rounds in the record", rounds.len()));
+        summary.findings.push(format!("{id}: {} of {round} rounds in the job log", rounds.len()));
     }
     let nodes = &federation.processes.nodes;
     let read = |node: &Node| Ok((node.agency().to_owned(), Book::parse(&node.book()?)?));
@@ -239,7 +239,7 @@ fn check(
     Ok(())
 }
 
-/// What agencies still hold back, once each has had the time to hear that the jobs are over.
+/// Returns the reservations that remain after the nodes have had time to learn that the jobs ended.
 fn held_back(nodes: &[Node]) -> Result<Vec<String>> {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {

@@ -1,50 +1,51 @@
-//! What a chaos run came to, as JSON and in a line.
+//! The results of a chaos run, as JSON and as one line of text.
 
 use serde::Serialize;
 
 /// The figures of a run. `wrong_sums` to `undercharged` ought to be zero, and `findings` empty.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Summary {
-    /// What was drawn followed from it.
+    /// The seed of all random choices.
     pub seed: u64,
     /// Processes killed.
     pub kills: u32,
-    /// Of them the aggregator.
+    /// Number of kills that hit the aggregator.
     pub kills_of_the_aggregator: u32,
     /// Moments at which every process died at once.
     pub kills_of_all_at_once: u32,
-    /// Besides: how long the job stood still each time that its process was frozen, or killed for good, in turn.
+    /// Duration of each forced takeover, in which the job's owner was alternately frozen or killed. These do not count
+    /// as kills.
     pub takeover_seconds: Vec<f64>,
     /// Where models and sums were kept: `bucket`, `folder` or `database`.
     pub object_store: &'static str,
     /// Outages of the bucket or the folder.
     pub outages: u32,
-    /// Disturbed jobs.
+    /// Number of jobs that ran under fault injection.
     pub runs: u32,
-    /// Of them those that certified rounds while another job was in training.
+    /// Number of disturbed jobs that certified rounds while another job was training.
     pub overlapping_runs: u32,
-    /// Certified rounds in them.
+    /// Certified rounds in the disturbed jobs.
     pub rounds: u64,
-    /// Attempts that agencies paid for in them.
+    /// Attempts charged to agencies in the disturbed jobs.
     pub attempts: u64,
     /// Jobs whose evidence does not verify, or whose model is far from the undisturbed one.
     pub wrong_sums: u32,
-    /// Rounds that were certified and are not in the record, and rounds that a job did not get to.
+    /// Certified rounds that are missing from the job log, and rounds that a failed job did not reach.
     pub lost_rounds: u64,
-    /// Charges made twice, for attempts that cannot have been, or still held back afterwards.
+    /// Duplicate charges, charges for impossible attempts, and reservations that were never released.
     pub overcharged: u64,
     /// Vectors in a certified sum, or noted as sent, without a charge.
     pub undercharged: u64,
     /// Largest difference of a parameter from the undisturbed model.
     pub model_distance: f64,
-    /// What was wrong, in words.
+    /// Descriptions of the problems found.
     pub findings: Vec<String>,
-    /// Seconds in all.
+    /// Total duration in seconds.
     pub seconds: f64,
 }
 
 impl Summary {
-    /// The main figures.
+    /// Formats the main results as one line.
     pub fn in_a_line(&self) -> String {
         let (count, longest) =
             (self.takeover_seconds.len(), self.takeover_seconds.iter().copied().reduce(f64::max));
@@ -70,7 +71,7 @@ impl Summary {
         )
     }
 
-    /// What went wrong, if anything did.
+    /// Returns an error message if there are findings.
     pub fn fault(&self) -> Option<String> {
         (!self.findings.is_empty())
             .then(|| format!("something is wrong: {}", self.findings.join("; ")))

@@ -1,4 +1,4 @@
-//! The process that has a job is killed or frozen, and stays so until another has taken the job.
+//! Forces a takeover: the process that owns a job stays killed or frozen until another has taken the job.
 
 use std::time::{Duration, Instant};
 
@@ -7,11 +7,12 @@ use tributary_launcher::{Federation, JobStatus, State};
 
 use crate::support::interrupt;
 
-/// Longer than this nobody takes it.
+/// Timeout for a takeover.
 const NEVER: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(200);
 
-/// Seconds until the job's next round is certified; `None` if no process has it now, or it ended before it was disturbed.
+/// Forces a takeover and returns the seconds until the next certified round, or `None` if the job has no owner or has
+/// already ended.
 pub fn force(processes: &mut Federation, job: &str, freeze: bool) -> Result<Option<f64>> {
     // A process that has just been restarted still owns its jobs by name. Frozen in the middle of its start, it would fail
     // to start, so wait until it has certified a round.
@@ -24,7 +25,7 @@ pub fn force(processes: &mut Federation, job: &str, freeze: bool) -> Result<Opti
         false => _ = processes.kill(owner)?,
     }
     let begun = Instant::now();
-    // A step that was on its way may still be stored.
+    // A write that was in flight may still be stored.
     interrupt::sleep(POLL)?;
     let (before, _) = next_round(processes, job, begun)?;
     let seconds = begun.elapsed().as_secs_f64();

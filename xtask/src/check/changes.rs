@@ -11,7 +11,7 @@ use crate::support::command::capture;
 /// Base revisions if none is named: the first one that exists.
 const DEFAULT_BASES: [&str; 2] = ["origin/main", "main"];
 
-/// What a working tree has changed.
+/// The changes in a working tree.
 #[derive(Debug)]
 pub(super) struct Changes {
     /// The revision that it is compared with.

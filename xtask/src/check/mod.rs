@@ -25,10 +25,10 @@ use crate::support::ui;
 /// Options of `cargo xtask test`.
 #[derive(Debug, Default, Args)]
 pub struct TestArgs {
-    /// Leave out the program that links libtorch, and what needs it.
+    /// Skip the program that links libtorch, and the tests that need it.
     #[arg(long)]
     no_torch: bool,
-    /// With the long tests: all sizes and seeds of the adversaries, chaos, the privacy audit, opendp's samplers.
+    /// Also run the long tests: all sizes and seeds of the adversaries, chaos, the privacy audit, opendp's samplers.
     #[arg(long, conflicts_with = "no_torch")]
     all: bool,
     /// Only format, lints, and the tests of the crates that have changed and of their dependants.
@@ -57,7 +57,7 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     let selection = args.quick.then(|| select(repo, args.base.as_deref())).transpose()?;
     setup::run(repo, &Plan { libtorch: !args.no_torch, data: true })?;
     let mut took = Vec::new();
-    // Only tests need what is installed, and installing mostly waits.
+    // Only the tests need these tools, and installation is mostly waiting, so it runs in the background.
     let (programs, has_databases) = std::thread::scope(|scope| -> Result<_> {
         let installed = scope.spawn(|| install(repo, args));
         for mut step in python::steps(repo)?.into_iter().chain(before(repo, args.no_torch)) {
@@ -118,7 +118,7 @@ fn select(repo: &Repo, base: Option<&str>) -> Result<Selection> {
     Ok(selection)
 }
 
-/// Brings the programs that tests start; whether the databases are there.
+/// Installs the programs that tests start. Returns whether the databases are available.
 fn install(repo: &Repo, args: &TestArgs) -> bool {
     let has_databases = setup::apt::bring_databases();
     setup::apt::bring_syslog();
@@ -150,7 +150,8 @@ fn before(repo: &Repo, no_torch: bool) -> Vec<Step> {
     ]
 }
 
-/// Together with the tests, whose own dependencies have a say in features. Examples are only linted: nothing runs them.
+/// Builds programs and tests together, because dev-dependencies affect features. Examples are only linted, because
+/// nothing runs them.
 fn all_programs(repo: &Repo, no_torch: bool) -> Command {
     let messages = "--message-format=json-render-diagnostics";
     workspace(repo, no_torch, &["build", "--bins", "--tests", messages], &[])
@@ -169,8 +170,8 @@ fn after(repo: &Repo, args: &TestArgs) -> Vec<Step> {
         Step { title: "documentation", command: doc },
     ];
     if args.all {
-        // opendp, the oracle of samplers and conversions, is in a workspace of its own. Beside what `bench dp`
-        // builds of it: one opendp for both.
+        // opendp, the oracle for samplers and conversions, has its own workspace. The target folder is shared with
+        // `bench dp`, so opendp is built once.
         let what = ["test", "--locked", "--manifest-path", "dp/oracle/Cargo.toml"];
         let what = what.into_iter().chain(["--target-dir", "target/oracle"]);
         steps.push(Step { title: "samplers against opendp", command: cargo(repo, what) });
@@ -181,7 +182,7 @@ fn after(repo: &Repo, args: &TestArgs) -> Vec<Step> {
     steps
 }
 
-/// Cargo keeps what it checks for clippy apart, by the linter's path, and would check our crates once more for their
+/// Reuses clippy's artefacts. Cargo keys them by the linter's path, and would otherwise check the crates again for the
 /// documentation.
 fn read_what_clippy_checked(command: &mut Command) {
     let linter = Path::new(command.get_program()).with_file_name("clippy-driver");
@@ -192,7 +193,8 @@ fn read_what_clippy_checked(command: &mut Command) {
     }
 }
 
-/// What tests are told: what must be there, so that none is skipped, and how much they should try.
+/// Returns the tests' environment variables: the tools that are required, so that no test is skipped, and whether long
+/// tests run.
 fn variables(args: &TestArgs, has_databases: bool) -> Vec<(&'static str, &'static str)> {
     let mut variables = Vec::new();
     if !args.no_torch {

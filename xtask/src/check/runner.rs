@@ -1,7 +1,7 @@
-//! Runs test programs in parts, side by side, and says which tests took longest.
+//! Runs tests in parallel batches and reports the slowest.
 //!
-//! One thread in each part: the time between two lines is then that of a test, and a part that waits leaves the
-//! processor to another.
+//! Each batch uses one thread, so the time between two output lines is the duration of one test, and a waiting batch
+//! leaves the processor to another.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader};
@@ -15,25 +15,25 @@ use super::programs::Program;
 use crate::support::interrupt;
 use crate::support::ui;
 
-/// Most tests of a part.
+/// Maximum number of tests in a batch.
 const PART: usize = 12;
 
 /// The package whose tests start whole federations: they come first, a few at a time.
 pub(super) const FEDERATIONS: &str = "tributary-tests";
 
-/// Packages with long tests that only compute. They come next, so that none of them is left alone at the end.
+/// Packages with long, compute-bound tests. They run next, so that none runs alone at the end.
 const COMPUTING: [&str; 3] = ["simulate", "tributary-simulator", "tributary-torch"];
 
-/// Tests that are named at the end.
+/// Number of slowest tests that are listed at the end.
 const NAMED: usize = 15;
 
-/// Some tests of a program.
+/// A batch of tests from one program.
 struct Part<'a> {
     program: &'a Program,
     tests: Vec<String>,
 }
 
-/// A test and what it took.
+/// The result and duration of one test.
 #[derive(Debug, PartialEq, Eq)]
 struct Timed {
     took: Duration,
@@ -41,21 +41,21 @@ struct Timed {
     passed: bool,
 }
 
-/// What came of a part.
+/// The result of a batch.
 #[derive(Default)]
 struct Ran {
     timed: Vec<Timed>,
     ignored: usize,
-    /// What it wrote, if a test failed.
+    /// The batch's output, if a test failed.
     failed: Option<String>,
 }
 
-/// What happened so far.
+/// The accumulated results of all batches.
 #[derive(Default)]
 struct Outcome {
     timed: Vec<Timed>,
     ignored: usize,
-    /// What parts with a failure wrote.
+    /// The output of each failed batch.
     failed: Vec<String>,
     first_error: Option<anyhow::Error>,
 }
@@ -79,7 +79,8 @@ pub fn run(
         parts.extend(tests.chunks(most).map(|tests| Part { program, tests: tests.to_vec() }));
     }
     parts.sort_by_key(|part| (!part.is_federation(), !part.computes()));
-    // One more than there are cores: tests of federations wait a good deal. What they still leave is used by another.
+    // Use one worker more than there are cores, because federation tests often wait. An additional worker runs
+    // compute-bound tests beside them.
     let workers = 1 + std::thread::available_parallelism().map_or(1, usize::from);
     let (queue, outcome) = (Mutex::new(VecDeque::from(parts)), Mutex::new(Outcome::default()));
     let start = Instant::now();
@@ -114,17 +115,17 @@ pub fn run(
     Ok(outcome.timed.len())
 }
 
-/// How a worker chooses its next part.
+/// The function by which a worker takes its next batch.
 type Take<'a> = fn(&mut VecDeque<Part<'a>>) -> Option<Part<'a>>;
 
-/// A part that only computes, as long as federations wait for their turn.
+/// Takes a compute-bound batch, as long as federation tests are still queued.
 fn beside_federations<'a>(queue: &mut VecDeque<Part<'a>>) -> Option<Part<'a>> {
     queue.front().filter(|part| part.is_federation())?;
     queue.remove(queue.iter().position(Part::computes)?)
 }
 
 impl Outcome {
-    /// The line that ends the output of a test program, for all of them together: what reads such output finds it.
+    /// Formats the totals as libtest's summary line, for tools that parse test output.
     fn result(&self, took: Duration) -> String {
         let failed = self.timed.iter().filter(|test| !test.passed).count();
         format!(
@@ -162,12 +163,12 @@ impl Part<'_> {
         let mut command = self.program.command();
         command.args(["--test-threads=1", "--exact"]).args(&self.tests);
         command.envs(variables.iter().copied()).stdin(Stdio::null()).stdout(Stdio::piped());
-        // Both streams in one: a crash is told on the other.
+        // Merge both streams, because a crash is reported on standard error.
         let (reader, writer) = std::io::pipe().context("a pipe")?;
         command.stdout(writer.try_clone().context("a pipe")?).stderr(writer);
         let mut child =
             command.spawn().with_context(|| format!("cannot start {package}'s tests"))?;
-        // Its ends of the pipe, without which reading would never end.
+        // Close the command's ends of the pipe, or reading would never finish.
         drop(command);
         let (mut ran, mut text, mut last) = (Ran::default(), String::new(), Instant::now());
         for line in BufReader::new(reader).split(b'\n') {
@@ -196,7 +197,7 @@ impl Part<'_> {
 /// The name of a test and its result in a line of a test program.
 fn result_of(line: &str) -> Option<(&str, &str)> {
     let (name, result) = line.strip_prefix("test ")?.split_once(" ... ")?;
-    // An ignored one says why.
+    // An ignored test's result is followed by its reason.
     let result = result.split([',', ' ']).next()?;
     ["ok", "FAILED", "ignored"].contains(&result).then_some((name, result))
 }

@@ -12,7 +12,7 @@ use crate::support::ui;
 /// The aggregator, the node daemon, and the researchers' tool, which evaluates a finished run.
 const PROGRAMS: [&str; 3] = ["aggregator", "agency-node", "simulate"];
 
-/// Their folder: one that the person names, or where they are built now, with cargo's progress on the terminal.
+/// Returns the programs' folder. Without `folder`, builds them first, with cargo's progress on the terminal.
 pub fn find_or_build(repo: &Repo, folder: Option<&Path>, profile: Profile) -> Result<PathBuf> {
     if let Some(folder) = folder {
         return in_folder(folder);
@@ -21,7 +21,7 @@ pub fn find_or_build(repo: &Repo, folder: Option<&Path>, profile: Profile) -> Re
     println!("  cargo compiles what is not there yet and shows how far it is");
     let messages = command::build(&mut build_command(repo, profile))?;
     let program = executable(&messages, "simulate")?;
-    in_folder(program.parent().context("the programs lie nowhere")?)
+    in_folder(program.parent().context("cannot find the programs' folder")?)
 }
 
 /// A folder with programs that were built before.

@@ -1,12 +1,11 @@
-//! The demo's federation from nothing to running: an aggregator, and for each agency a token, a key, a policy and data.
+//! Sets up and starts the demo's federation: an aggregator, and a token, key, policy and dataset for each agency.
 
 use anyhow::{Result, bail};
 use tributary_launcher::Federation;
 
 use super::Scene;
 
-/// What the example policy leaves to the agency, and what the demo makes of it: nobody sits beside it to approve its
-/// job.
+/// Policy edit that turns approvals off, because the demo runs unattended.
 const APPROVAL: (&str, &str) = ("required = true", "required = false");
 
 /// Sets up the aggregator, enrols every agency and starts everything.
@@ -14,7 +13,7 @@ pub fn run(scene: &Scene<'_>) -> Result<Federation> {
     let (out, job, trainer) = (scene.out, scene.job, scene.args.trainer.name());
     let mut federation = Federation::begin(scene.programs, out.root(), &out.logs(), trainer, &[])?;
     println!("  the aggregator listens on {}", federation.aggregator.url());
-    // Sums of so few agencies may be opened as the job has left, where the example wants more.
+    // Lower the example policy's minimum number of survivors if the job has a lower one.
     let floor = format!("min_survivors = {}", job.survivor_floor.min(5));
     for agency in &job.agencies {
         let table = scene.data.join(agency).join("train.csv");

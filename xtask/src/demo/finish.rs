@@ -26,7 +26,7 @@ pub fn simulate(scene: &Scene<'_>) -> Result<()> {
     call(&mut command, &out.logs().join("finish.log"))?;
     let missing: Vec<_> = RESULTS.iter().filter(|file| !out.path(file).is_file()).collect();
     if !missing.is_empty() {
-        bail!("`simulate finish` ended well but did not write {missing:?}");
+        bail!("`simulate finish` succeeded but did not write {missing:?}");
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
-//! The job of the demo: the file under `simulations/scenarios/demo/`, shortened if the person asks for it.
+//! The job of the demo: the file under `simulations/scenarios/demo/`, shortened on request.
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use toml::{Table, Value};
 use tributary_launcher::least_survivors;
 
-/// `min_survivors` of a job file that does not say it.
+/// The default of `min_survivors` in a job file.
 const DEFAULT_FLOOR: i64 = 5;
 
 /// The job as it will be submitted.
@@ -21,18 +21,16 @@ pub struct DemoJob {
     pub dataset: String,
     /// Smallest survivor set whose sum may be opened, as far as the job file decides it.
     pub survivor_floor: i64,
-    /// Whether the person asked for another number of rounds or agencies: then the bar of the
-    /// main job says nothing.
+    /// Whether the number of rounds or agencies was changed, in which case the main job's targets do not apply.
     pub is_shortened: bool,
 }
 
 impl DemoJob {
-    /// Takes the job file and the person's wishes: fewer or more rounds, fewer agencies.
+    /// Creates the job from its file, with optional overrides of the number of rounds and agencies.
     ///
-    /// Fewer than the file's agencies also lower the floor of survivors, where that is needed so
-    /// that one agency may still drop out.
+    /// With fewer agencies, `min_survivors` is lowered if necessary so that one agency may still drop out.
     pub fn new(template: &str, rounds: Option<u32>, agencies: Option<u16>) -> Result<Self> {
-        let mut table: Table = template.parse().context("the demo's job file is no TOML")?;
+        let mut table: Table = template.parse().context("the demo's job file is not valid TOML")?;
         let file: File = table.clone().try_into().context("the demo's job file is incomplete")?;
         let File { agencies: mut names, dataset, training, secure_aggregation } = file;
         ensure!(names.len() >= 3, "the demo's job file must list at least three agencies");
@@ -54,7 +52,7 @@ impl DemoJob {
     }
 }
 
-/// What is read of the file.
+/// The fields of the job file that the demo reads.
 #[derive(Deserialize)]
 struct File {
     agencies: Vec<String>,
@@ -69,7 +67,7 @@ struct Training {
     rounds: u32,
 }
 
-/// The smallest floor that the protocol's own thresholds leave, at most the default of 5.
+/// Returns the smallest `min_survivors` that the protocol allows, capped at the default of 5.
 fn lowest_floor(agencies: usize) -> i64 {
     (least_survivors(agencies) as i64).min(DEFAULT_FLOOR)
 }

@@ -1,4 +1,4 @@
-//! When to kill which node, and when to bring it back. Decides and touches no process.
+//! Schedules the demo's node crash and restart. This module does not act on processes.
 
 /// The plan: one node dies at about 40 % of the rounds and returns 15 % later.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -8,11 +8,11 @@ pub struct Mishap {
     /// Finished rounds when it is killed and when it is started again: as planned, and then as it happened.
     pub kill_at: u32,
     pub restart_at: u32,
-    /// What was done last.
+    /// The last action taken.
     pub done: Option<Action>,
 }
 
-/// What to do now.
+/// An action on the chosen node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// SIGKILL the victim.
@@ -37,7 +37,7 @@ impl Mishap {
         Some(Self { victim, kill_at, restart_at, done: None })
     }
 
-    /// What is due after this many finished rounds; moves the plan on.
+    /// Returns the action that is due after `finished` rounds, and advances the plan.
     pub fn due(&mut self, finished: u32) -> Option<Action> {
         let (action, at) = match self.done {
             None => (Action::Kill, &mut self.kill_at),

@@ -1,4 +1,4 @@
-//! What the demo says at the end, read from `summary.json`: proud where it may be, honest always.
+//! The demo's final report, read from `summary.json`.
 
 use std::collections::BTreeMap;
 
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn the_verdict_is_honest() {
         assert!(!summary(0.74).verdict().contains("MISSED"));
-        // 0.731 beats the silos and is 0.019 away; 0.729 fails both.
+        // 0.731 beats the single-agency baselines and is 0.019 from the pooled one; 0.729 fails both checks.
         assert_eq!(summary(0.731).verdict().matches("MISSED").count(), 0);
         assert_eq!(summary(0.729).verdict().matches("MISSED").count(), 2);
         let open = Summary { epsilon: None, ..summary(0.74) };

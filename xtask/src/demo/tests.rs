@@ -1,5 +1,5 @@
-//! The orchestration against stand-ins for the three programs: scripts that keep their command
-//! lines and files. Everything here is real but the programs: processes, signals, ports, logs.
+//! Tests the demo's orchestration with stand-in scripts for the three programs, which have the same command lines and
+//! files. Processes, signals, ports and logs are real.
 
 use std::fs;
 use std::process::Command;
@@ -10,7 +10,7 @@ use tributary_launcher::running_below;
 
 use super::*;
 
-/// Python's own path: a launcher in front of it would cost more time than the tests.
+/// The interpreter's real path, because a launcher shim would take longer than the tests.
 static PYTHON: LazyLock<String> = LazyLock::new(|| {
     let script = "import sys; print(sys.executable)";
     let output = Command::new("python3").args(["-c", script]).output().unwrap();
@@ -30,7 +30,7 @@ dataset = "flights"
 rounds = 20
 "#;
 
-/// A federation's surroundings in a temporary folder.
+/// A demo environment in a temporary folder.
 struct Stage {
     dir: TempDir,
     out: Output,
@@ -90,7 +90,7 @@ impl Stage {
         format!("{:#}", self.play().unwrap_err())
     }
 
-    /// What the stand-ins noted, in order.
+    /// Returns the stand-ins' log, in order.
     fn notes(&self) -> String {
         fs::read_to_string(self.dir.path().join("notes")).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! Watching a job from submission to the last round, and carrying out the planned mishap.
+//! Follows a job from submission to the last round, and carries out the planned node crash.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use super::mishap::{Action, Mishap};
 use crate::support::watch::Watch;
 use crate::support::{interrupt, ui};
 
-/// How often the aggregator is asked.
+/// Interval at which the aggregator is polled.
 const POLL: Duration = Duration::from_millis(150);
 
-/// Without a finished round for this long, something is stuck.
+/// The job counts as stuck if no round finishes for this long.
 const STALL: Duration = Duration::from_secs(180);
 
-/// Watches until the job is done; returns the mishap, if one has happened.
+/// Watches until the job is done; returns the crash plan, if it was carried out.
 pub fn watch(federation: &mut Federation, job: &str, scene: &Scene<'_>) -> Result<Option<Mishap>> {
     let (rounds, agencies) = (scene.job.rounds, &scene.job.agencies);
     let mut mishap = Mishap::plan(agencies, rounds).filter(|_| !scene.args.no_kill);
@@ -46,7 +46,7 @@ pub fn watch(federation: &mut Federation, job: &str, scene: &Scene<'_>) -> Resul
                     federation.start(node).map(|()| format!("started the node of {agency} again"))
                 }
             }?;
-            // Above the bar, or plainly where none is drawn.
+            // Print above the progress bar, if one is shown.
             bar.suspend(|| println!("  after round {}: {what}", status.round));
         }
         interrupt::sleep(POLL)?;

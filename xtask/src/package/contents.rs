@@ -1,27 +1,27 @@
-//! What is in each Debian package.
+//! The contents of each Debian package.
 
 /// A package.
 #[derive(Debug, Clone, Copy)]
 pub struct Package {
-    /// Its name, that of its folder of documents.
+    /// The package name, which also names its documentation folder.
     pub name: &'static str,
     /// Its `control` file below `deploy/debian`.
     pub control: &'static str,
     /// Its programs, each with manual pages and completions.
     pub programs: &'static [&'static str],
-    /// Whether the trainer comes along, if it was built.
+    /// Whether the package includes the trainer, if it was built.
     pub trainer: bool,
     /// Its unit below `deploy/systemd`.
     pub unit: &'static str,
-    /// Whom the unit runs as.
+    /// The user that the unit runs as.
     pub user: &'static str,
     /// Further groups of that user.
     pub groups: &'static str,
-    /// The folder that stays.
+    /// The state directory, which is kept when the package is removed.
     pub state: &'static str,
     /// Its guide below `docs`.
     pub guide: &'static str,
-    /// The folder beside it with the pages that it leads to.
+    /// The folder below `docs` with the pages that the guide links to.
     pub pages: &'static str,
     /// Sample files, as paths from the root of the repository.
     pub examples: &'static [&'static str],

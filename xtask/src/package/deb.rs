@@ -1,4 +1,4 @@
-//! A Debian package: a folder laid as it will be installed, packed by `dpkg-deb`.
+//! Builds a Debian package: stages the files as they will be installed, and packs them with `dpkg-deb`.
 
 use std::fs;
 use std::io::Write;
@@ -70,7 +70,7 @@ pub fn make(
 
     let file = out.join(format!("{}_{version}_{architecture}.deb", package.name));
     let mut pack = Command::new("dpkg-deb");
-    // What stays on this machine need not be small.
+    // Development packages are not distributed, so compression is skipped.
     if profile == Profile::Dev {
         pack.arg("-Znone");
     }
@@ -86,7 +86,7 @@ struct Tree<'a> {
 }
 
 impl Tree<'_> {
-    /// A program with its manual pages and completions, which it writes itself.
+    /// Installs a program with the manual pages and completions that it generates.
     fn program(&self, name: &str, program: &Path) -> Result<()> {
         self.install(program, &format!("usr/bin/{name}"), 0o755)?;
         for (shell, folder, before, after) in COMPLETIONS {
@@ -123,7 +123,7 @@ impl Tree<'_> {
         Ok(())
     }
 
-    /// The unit, whose program and guide lie elsewhere than after an installation by hand.
+    /// Installs the systemd unit, with the package's paths in place of those of a manual installation.
     fn unit(&self, package: &Package) -> Result<()> {
         let path = self.deploy.join("systemd").join(package.unit);
         let text = files::read_text(&path)?;
@@ -135,7 +135,7 @@ impl Tree<'_> {
         self.write(&format!("usr/lib/systemd/system/{}", package.unit), text.as_bytes(), 0o644)
     }
 
-    /// A template of `deploy/debian` with its places filled in.
+    /// Installs a template from `deploy/debian` with its placeholders replaced.
     fn filled(&self, from: &str, to: &str, mode: u32, values: &[(&str, &str)]) -> Result<()> {
         let template = files::read_text(&self.deploy.join("debian").join(from))?;
         let text = values.iter().fold(template, |text, (place, value)| text.replace(place, value));
@@ -162,7 +162,7 @@ impl Tree<'_> {
     }
 }
 
-/// Without a name or time in it, so that the same input makes the same file.
+/// Compresses a file with gzip, without a name or timestamp, so that the output is reproducible.
 fn compress(from: &Path, to: &Path) -> Result<()> {
     let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
     gzip.write_all(&files::read(from)?)?;

@@ -1,5 +1,5 @@
-//! What `cargo xtask package --fips` adds: the feature `fips`, the tools that its module is built with, and a look at the
-//! programs afterwards.
+//! Support for `cargo xtask package --fips`: checks the build tools, enables the feature `fips`, and verifies the built
+//! programs.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,10 +9,10 @@ use tributary_flights::python::runs;
 
 use crate::support::command::capture;
 
-/// Names a module that somebody has built from the source that its certificate names.
+/// Environment variable that names a prebuilt FIPS module, built from the source that its certificate specifies.
 const OWN_MODULE: &str = "AWS_LC_FIPS_SYS_SYSTEM_DIR";
 
-/// Checks for what the module's build needs.
+/// Checks that the tools for building the FIPS module are installed.
 pub fn check_tools() -> Result<()> {
     let tools = [("cmake", "--version"), ("go", "version"), ("perl", "--version")];
     let missing: Vec<_> =
@@ -25,18 +25,18 @@ pub fn check_tools() -> Result<()> {
     Ok(())
 }
 
-/// Makes a build one with the module.
+/// Configures a build command to use the FIPS module.
 pub fn with_module(build: &mut Command) {
     build.args(["--features", "tributary-node/fips,tributary-server/fips"]);
-    // A folder of its own: nobody who starts an ordinary program gets one of these.
+    // A separate target folder keeps FIPS programs apart from ordinary ones.
     build.args(["--target-dir", "target/fips"]).env("AWS_LC_FIPS_SYS_STATIC", "1");
     if std::env::var_os(OWN_MODULE).is_none() {
-        // The pinned source, whatever this machine has installed.
+        // Build from the pinned source, even if the library is installed on this machine.
         build.env("AWS_LC_FIPS_SYS_USE_SYSTEM", "0");
     }
 }
 
-/// What a program says of its version and module.
+/// Returns a program's `--version` output, which names its FIPS module.
 ///
 /// # Errors
 /// If it is not in FIPS mode.

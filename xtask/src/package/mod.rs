@@ -1,4 +1,4 @@
-//! `cargo xtask package`: what others install: a Python wheel and Debian packages.
+//! `cargo xtask package`: builds a Python wheel and Debian packages.
 //!
 //! Both hold the programs of one build, which cargo makes first.
 
@@ -21,10 +21,10 @@ use crate::support::ui;
 /// Options of `cargo xtask package`.
 #[derive(Debug, Args)]
 pub struct PackageArgs {
-    /// Only the Python wheel, unless --deb is given, too.
+    /// Build only the Python wheel, unless --deb is given, too.
     #[arg(long)]
     wheel: bool,
-    /// Only the Debian packages, unless --wheel is given, too.
+    /// Build only the Debian packages, unless --wheel is given, too.
     #[arg(long)]
     deb: bool,
     /// Debian packages whose programs use the FIPS module of AWS-LC. Needs cmake, Go and Perl.
@@ -33,7 +33,7 @@ pub struct PackageArgs {
     /// Build profile of the programs; `dev` is for trying out.
     #[arg(long, value_enum, default_value_t = Profile::Release)]
     profile: Profile,
-    /// Folder for the packages, below the repository.
+    /// Folder for the packages, relative to the repository.
     #[arg(long, default_value = "target/package", value_name = "DIR")]
     out: PathBuf,
 }

@@ -1,4 +1,4 @@
-//! Building what is packed.
+//! Builds the programs for the packages.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,10 +14,10 @@ use crate::support::repo::Repo;
 /// The program that links libtorch: packed where libtorch is there to build it.
 pub const TRAINER: &str = "tributary-trainer";
 
-/// Leaves the path of this machine's libtorch out of it: see `agency-node/torch/build.rs`.
+/// Environment variable that omits this machine's libtorch path from the trainer: see `agency-node/torch/build.rs`.
 const NO_RPATH: &str = "TRIBUTARY_NO_RPATH";
 
-/// What cargo says about a finished build.
+/// The programs of a finished build, as listed in cargo's messages.
 pub struct Programs {
     messages: String,
     fips: bool,
@@ -53,12 +53,12 @@ impl Programs {
         }
     }
 
-    /// Where a program is.
+    /// Returns the path of a program.
     pub fn path(&self, name: &str) -> Result<PathBuf> {
         executable(&self.messages, name)
     }
 
-    /// Where the trainer is, if it was built.
+    /// Returns the path of the trainer, if it was built.
     pub fn trainer(&self) -> Option<PathBuf> {
         self.path(TRAINER).ok()
     }
@@ -73,7 +73,7 @@ fn command(repo: &Repo, profile: Profile, trainer: bool) -> Command {
     }
     args.push("--message-format=json-render-diagnostics");
     let mut command = cargo(repo, args);
-    // Packages of the development profile stay here: no need to link it a second time.
+    // Development packages are not distributed, so the trainer need not be relinked.
     if profile == Profile::Release {
         command.env(NO_RPATH, "1");
     }

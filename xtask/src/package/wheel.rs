@@ -14,14 +14,14 @@ use crate::support::repo::Repo;
 pub fn make(repo: &Repo, profile: Profile, out: &Path) -> Result<PathBuf> {
     let python = python::with_pip()
         .map_err(|problem| anyhow::anyhow!("the wheel needs pip, but {problem}"))?;
-    // A folder of its own: what is in it afterwards is the wheel.
+    // Build into an empty folder, so that the only file in it is the wheel.
     let work = out.join("wheel.partial");
     files::remove_folder(&work)?;
     let mut pip = Command::new(&python);
     pip.args(["-m", "pip", "wheel", "--no-deps", "--no-input", "--disable-pip-version-check"]);
     pip.arg("--wheel-dir").arg(&work).arg(repo.root()).current_dir(repo.root());
     pip.env("TRIBUTARY_PROFILE", profile.name()).env_remove("LIBTORCH");
-    // What stays on this machine need not be small; what leaves it says which C library it needs.
+    // Development wheels skip compression. Release wheels are tagged with the C library that they need.
     let arguments = match profile {
         Profile::Dev => "--compression-method stored",
         Profile::Release => "--compatibility pypi",
@@ -32,7 +32,7 @@ pub fn make(repo: &Repo, profile: Profile, out: &Path) -> Result<PathBuf> {
     let is_wheel = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "whl");
     let made = files::below(&work)?.into_iter().find(is_wheel);
     let made =
-        made.with_context(|| format!("pip ended well but left no wheel in {}", work.display()))?;
+        made.with_context(|| format!("pip succeeded but left no wheel in {}", work.display()))?;
     let kept = out.join(made.file_name().unwrap_or_default());
     files::rename(&made, &kept)?;
     files::remove_folder(&work)?;

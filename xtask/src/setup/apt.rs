@@ -1,5 +1,5 @@
-//! Programs that some tests start and no package index of ours has: installed where that takes no question, as on build
-//! machines. Elsewhere those tests say that they are skipped.
+//! Installs system programs that some tests need, where that is possible without a prompt, as on build machines.
+//! Elsewhere those tests are skipped with a message.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -12,10 +12,11 @@ use tributary_flights::python::runs;
 use crate::support::command::capture;
 use crate::support::repo::Repo;
 
-/// Names a browser, as the test has it.
+/// Environment variable that names the browser for the web tests.
 const NAMED: &str = "TRIBUTARY_CHROMIUM";
 
-/// What only `--all` needs: Chromium, for the test of the web pages, Node.js, promtool, Helm, R and an S3 server.
+/// Installs the tools that only `--all` needs: Chromium, for the test of the web pages, Node.js, promtool, Helm, R and
+/// an S3 server.
 pub fn bring_for_long_tests() {
     if std::env::var_os(NAMED).is_none() && !runs("chromium", &["--version"]) {
         bring("Chromium, for the test of the web pages", &["chromium"]);
@@ -28,8 +29,9 @@ pub fn bring_for_long_tests() {
     }
 }
 
-/// promtool, R, Helm and SeaweedFS, for the tests of alerts, the R guide, charts and buckets: into `target/tools/bin`, where those look.
-/// Debian has neither of the last two, and may have promtool only in the package of the server, which would start if it were installed.
+/// Installs promtool, R, Helm and SeaweedFS into `target/tools/bin`, for the tests of alerts, the R guide, charts and
+/// buckets. Debian lacks the last two, and may have promtool only in the server's package, which would start a service
+/// if installed.
 fn bring_tools(root: &Path) {
     let tools = root.join("target").join("tools");
     bring_from_conda(&tools, "helm", "--help", &["kubernetes-helm"]);
@@ -76,7 +78,7 @@ fn bring_from_conda(tools: &Path, tool: &str, flag: &str, packages: &[&str]) {
     }
 }
 
-/// The files of a package in a folder, without installing it.
+/// Extracts a Debian package into a folder without installing it.
 fn unpack(package: &str, into: &Path) -> Result<()> {
     let download = into.join(package);
     fs::create_dir_all(&download)?;
@@ -87,14 +89,14 @@ fn unpack(package: &str, into: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Makes a program below a folder one of its `bin`.
+/// Links a program below `tools` into `tools/bin`.
 fn link(tools: &Path, program: &str) -> Result<()> {
     let name = program.rsplit('/').next().unwrap_or(program);
     fs::create_dir_all(tools.join("bin"))?;
     Ok(fs::hard_link(tools.join(program), tools.join("bin").join(name))?)
 }
 
-/// PostgreSQL and PgBouncer, for the tests of datasets that are queries. Whether they are there now.
+/// Installs PostgreSQL and PgBouncer for the tests of database datasets. Returns whether both are available.
 pub fn bring_databases() -> bool {
     let are_there = || {
         let initdb = Path::new("/usr/lib/postgresql").is_dir() || runs("initdb", &["--version"]);
@@ -111,14 +113,14 @@ pub fn bring_databases() -> bool {
     are_there()
 }
 
-/// rsyslog with TLS, for the test of notices.
+/// Installs rsyslog with TLS for the notification tests.
 pub fn bring_syslog() {
     if !runs("dpkg", &["--status", "rsyslog-gnutls"]) {
-        bring("rsyslog, for the test of notices", &["rsyslog", "rsyslog-gnutls"]);
+        bring("rsyslog, for the test of notifications", &["rsyslog", "rsyslog-gnutls"]);
     }
 }
 
-/// Installs packages for root on Debian.
+/// Installs packages if this process runs as root on Debian.
 fn bring(what: &str, packages: &[&str]) {
     if !(is_root() && is_debian()) {
         println!("  not installed: {what}, which may be skipped");
@@ -145,7 +147,8 @@ fn is_root() -> bool {
     fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0)
 }
 
-/// Others call the packages something else, or have a browser in them that no test can start.
+/// Returns whether this is Debian. Other distributions name the packages differently, or ship a browser that tests
+/// cannot start.
 fn is_debian() -> bool {
     let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
     release.lines().any(|line| line == "ID=debian")

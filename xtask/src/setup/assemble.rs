@@ -2,7 +2,7 @@
 //!
 //! The CUDA libraries of the wheel are left out: `torch-sys` links every one that it finds. The
 //! wheel's own `libtorch.so` pulls them in, so an empty one that links only the CPU libraries
-//! takes its place. Knows nothing of the repository or of who uses the result.
+//! takes its place. This module is independent of the repository's layout.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use super::wheel::{self, Pick};
 use crate::support::command::capture;
 use crate::support::interrupt;
 
-/// What each wheel contributes.
+/// The files taken from each wheel.
 const PARTS: [(Package, &[Pick]); 3] = [
     (
         TORCH,

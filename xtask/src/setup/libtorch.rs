@@ -1,6 +1,6 @@
 //! Which libtorch is used, and the repository's link to it.
 //!
-//! A libtorch that the person names in `LIBTORCH`, or has named before, always wins; otherwise
+//! A libtorch that the user names in `LIBTORCH`, or has named before, always wins; otherwise
 //! one is made in the user's cache (see [`assemble`]).
 
 use std::env;
@@ -13,14 +13,14 @@ use super::assemble::{self, STAMP, stamp};
 use super::packages::TORCH;
 use crate::support::repo::Repo;
 
-/// What is there already.
+/// The result of searching for libtorch.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Found {
-    /// The person's own, named by `LIBTORCH` now or at an earlier set-up.
+    /// The user's own installation, named by `LIBTORCH` now or at an earlier set-up.
     Own(PathBuf),
     /// Made by an earlier set-up.
     Cached(PathBuf),
-    /// None: it has to be made.
+    /// libtorch is missing and has to be assembled.
     Missing,
 }
 
@@ -75,13 +75,13 @@ pub fn ensure(repo: &Repo, found: Found) -> Result<()> {
     link(&repo.libtorch_link(), &home)
 }
 
-/// Where the automatic libtorch lies.
+/// Returns the cache folder of the automatically installed libtorch.
 fn home(repo: &Repo) -> PathBuf {
     repo.cache().path().join(format!("libtorch-{}-cpu", TORCH.version))
 }
 
-/// The person's libtorch, if `LIBTORCH` names one. Cargo sets `LIBTORCH` to the repository's own
-/// link where the person has not set it; that is not the person's choice.
+/// The user's libtorch, if `LIBTORCH` names one. Cargo sets `LIBTORCH` to the repository's own
+/// link where the user has not set it; that is not the user's choice.
 fn own_libtorch(variable: Option<PathBuf>, repo: &Repo) -> Result<Option<PathBuf>> {
     let Some(path) = variable.filter(|p| !p.as_os_str().is_empty() && !is_link(p, repo)) else {
         return Ok(None);
@@ -97,8 +97,8 @@ fn own_libtorch(variable: Option<PathBuf>, repo: &Repo) -> Result<Option<PathBuf
     Ok(Some(full))
 }
 
-/// What the repository's link points to, if that is usable and was not made by a set-up: then an
-/// earlier `LIBTORCH` put it there.
+/// Returns the target of the repository's link if an earlier `LIBTORCH` set it, that is, if it is usable and was not
+/// made by a set-up.
 fn linked_earlier(repo: &Repo) -> Option<PathBuf> {
     let target = fs::read_link(repo.libtorch_link()).ok()?;
     (is_usable(&target) && target != home(repo) && !target.join(STAMP).exists()).then_some(target)
@@ -136,7 +136,7 @@ fn link(link: &Path, target: &Path) -> Result<()> {
         ),
         _ => {}
     }
-    // A new link renamed over the old one: a build at work never finds it absent.
+    // Replace the link atomically, so that a running build never finds it missing.
     let fresh = link.with_extension("new");
     let _ = fs::remove_file(&fresh);
     std::os::unix::fs::symlink(target, &fresh)

@@ -1,4 +1,4 @@
-//! `cargo xtask setup`: check what must be installed, then bring libtorch and the data.
+//! `cargo xtask setup`: checks the prerequisites, then fetches libtorch and the data.
 //!
 //! Both come through pip, so that an agency's internal package mirror serves them and no other
 //! download site is needed. Running it again does nothing that is already done.
@@ -24,16 +24,16 @@ pub struct SetupArgs {
     /// `reference` leaves libtorch out.
     #[arg(long, value_enum, default_value_t = Trainer::Auto)]
     trainer: Trainer,
-    /// Only the flights data.
+    /// Fetch only the flights data.
     #[arg(long, conflicts_with = "libtorch_only")]
     data_only: bool,
-    /// Only libtorch.
+    /// Fetch only libtorch.
     #[arg(long)]
     libtorch_only: bool,
 }
 
 impl SetupArgs {
-    /// What these options ask for.
+    /// Returns the plan that these options select.
     pub fn plan(&self) -> Plan {
         Plan {
             libtorch: self.trainer != Trainer::Reference && !self.data_only,
@@ -42,7 +42,7 @@ impl SetupArgs {
     }
 }
 
-/// What a set-up brings.
+/// The components that the set-up fetches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Plan {
     /// libtorch, for the program that trains language models and networks over images.

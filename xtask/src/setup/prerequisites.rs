@@ -1,4 +1,4 @@
-//! What must be installed before anything is built, checked up front and reported all at once.
+//! Checks the build prerequisites and reports all missing ones at once.
 
 use anyhow::{Result, bail};
 use tributary_flights::python::{self, runs};
@@ -13,7 +13,7 @@ pub fn check(needs_pip: bool) -> Result<()> {
         ("c++", "a C++ compiler: install g++ or clang (Debian: build-essential; RHEL: gcc-c++)"),
     ] {
         if !runs(program, &["--version"]) {
-            problems.push(format!("`{program}` does not run; needed is {what}"));
+            problems.push(format!("`{program}` does not run; the build needs {what}"));
         }
     }
     if needs_pip {

@@ -10,7 +10,7 @@ use zip::ZipArchive;
 
 use crate::support::interrupt;
 
-/// What to take, and where to put it below the output folder.
+/// Files to extract, and their destination below the output folder.
 #[derive(Debug, Clone, Copy)]
 pub enum Pick {
     /// One file: name in the archive, name in the output.

@@ -1,5 +1,4 @@
-//! Running cargo and other programs, and telling what went wrong: errors name the command as a person would
-//! type it, with the end of what it wrote.
+//! Runs cargo and other programs. Errors include the command line and the end of its output.
 
 use std::ffi::OsStr;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Tools that every task uses: places, child programs, digests, messages. They know no task.
+//! Helpers that all tasks share: paths, child processes and terminal output.
 
 pub mod command;
 pub mod repo;

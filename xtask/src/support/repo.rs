@@ -1,7 +1,6 @@
-//! Where things lie: the repository, its `.cache` folder and the user's cache.
+//! Paths of the repository, its `.cache` folder and the user's cache.
 //!
-//! Large downloads go to the user's cache, which all clones share; the repository only links to
-//! it. Knows paths and no contents.
+//! Large downloads go to the user's cache, which all clones share; the repository only links to it.
 
 use std::env;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! What the person sees: headings, durations, progress bars.
+//! Terminal output: headings, durations and progress bars.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ pub fn heading(title: &str) {
 
 const STEPS: &str = "  {prefix:8} [{bar:30}] {pos}/{len} {wide_msg}";
 
-/// A bar that counts steps, with a message. Hidden when nobody watches.
+/// A bar that counts steps, with a message. Hidden if the output is not a terminal.
 pub fn steps_bar(label: &str, total: u64) -> ProgressBar {
     let bar = ProgressBar::new(total);
     // A template that does not parse (a test forbids it) leaves the plain bar.
@@ -22,7 +22,7 @@ pub fn steps_bar(label: &str, total: u64) -> ProgressBar {
     bar
 }
 
-/// A duration as a person reads it: `0.42 s`, `12.3 s`, `3 min 05 s`.
+/// Formats a duration: `0.42 s`, `12.3 s`, `3 min 05 s`.
 pub fn seconds(duration: Duration) -> String {
     let s = duration.as_secs_f64();
     if s < 10.0 {

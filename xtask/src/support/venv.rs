@@ -8,23 +8,24 @@ use tributary_flights::files;
 
 use super::command::capture;
 
-/// Holds what was installed, once all of it is.
+/// File that lists the installed requirements. It is written once the installation is complete.
 pub const STAMP: &str = "installed-requirements.txt";
 
-/// What an environment is to have.
+/// The specification of a virtual environment.
 pub struct Venv<'a> {
-    /// For people.
+    /// Name shown in messages.
     pub name: &'a str,
     /// Files of requirements.
     pub requirements: &'a [PathBuf],
-    /// A package besides, without its dependencies.
+    /// An additional package that is installed without its dependencies.
     pub alone: Option<&'a str>,
-    /// Python that works if they are installed.
+    /// Python code that succeeds if the packages are installed.
     pub probe: &'a str,
 }
 
 impl Venv<'_> {
-    /// Sets it up in a folder, unless it is there and complete; returns its Python. `run` runs a step of that name.
+    /// Creates the environment in `folder` unless it is already complete, and returns its interpreter. `run` executes
+    /// each named step.
     pub fn ensure(
         &self,
         folder: &Path,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use tributary_launcher::{Federation, JobStatus, State};
 
-/// Notices that no round has finished for too long.
+/// Detects that no round has finished for too long.
 pub struct Watch {
     job: String,
     patience: Duration,
@@ -14,12 +14,12 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// From now on.
+    /// Starts watching a job.
     pub fn new(job: &str, patience: Duration) -> Self {
         Self { job: job.to_owned(), patience, round: 0, since: Instant::now() }
     }
 
-    /// Where the job stands. Fails if it is stuck, or a process has ended that nobody stopped.
+    /// Returns the job's status. Fails if the job is stuck or a process has exited unexpectedly.
     pub fn status(&mut self, federation: &mut Federation) -> Result<JobStatus> {
         federation.expect_running()?;
         let status = federation.status(&self.job)?;

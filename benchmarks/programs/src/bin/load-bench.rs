@@ -1,4 +1,4 @@
-//! Holds many idle sessions against a real aggregator and says what that costs it.
+//! Holds many idle sessions against a real aggregator and reports its resource usage.
 //!
 //! Enrols agencies with one-time tokens, connects every one with a certificate of its own, keeps the
 //! sessions open with heartbeats for a while, and reads the aggregator's memory and processor time.
@@ -25,21 +25,21 @@ use tributary_wire::PROTOCOL_VERSION;
 use tributary_wire::session::FromNode;
 use tributary_wire::v1::NodeFrame;
 
-/// Connections that are being opened at a time.
+/// Maximum number of connections that are opened concurrently.
 const AT_ONCE: usize = 32;
-/// As a node's default.
+/// Heartbeat interval, equal to a node's default.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
-/// Idle sessions against a real aggregator.
+/// Measures the cost of idle sessions at a real aggregator.
 #[derive(Debug, Parser)]
 struct Args {
-    /// Sessions.
+    /// Number of sessions.
     #[arg(long, default_value_t = 500)]
     nodes: usize,
-    /// Processes of the aggregator. Several share a PostgreSQL, and the sessions; figures are their sums.
+    /// Number of aggregator processes. They share one PostgreSQL database and divide the sessions; results are summed.
     #[arg(long, default_value_t = 1)]
     aggregators: usize,
-    /// Seconds that they are held.
+    /// Seconds for which the sessions stay open.
     #[arg(long, default_value_t = 30)]
     hold: u64,
 }
@@ -110,7 +110,7 @@ async fn measure(args: &Args, federation: &Federation) -> Result<serde_json::Val
     }))
 }
 
-/// Opens a session; the task lives as long as it.
+/// Opens a session and returns a task that runs until the session ends.
 async fn open(url: &str, credentials: &NodeCredentials) -> Result<tokio::task::JoinHandle<()>> {
     let options = ClientOptions {
         connect_timeout: Duration::from_secs(60),
@@ -151,7 +151,7 @@ struct Usage {
 }
 
 impl Usage {
-    /// Of these processes together.
+    /// Returns the total usage of the given processes.
     fn of_all(pids: &[u32]) -> Result<Self> {
         let mut all = Self { resident: 0, peak: 0, cpu: 0.0 };
         for pid in pids.iter().map(u32::to_string) {

@@ -12,13 +12,13 @@ use super::figures::{ByKey, like, over, ratio, time};
 use super::peers::FLOWER;
 use crate::support::repo::Repo;
 
-/// Pairwise masks of a node among ten.
+/// Number of pairwise masks of a node in a cohort of ten.
 const MASKS: u64 = 9;
-/// Nodes of a round that Flower repeats.
+/// Number of nodes in the rounds that are compared with Flower.
 const NODES: u64 = 10;
-/// Dimensions at which Flower is measured beside us.
+/// Vector lengths at which Flower is also measured.
 const COMPARED: [u64; 2] = [1_000_000, 10_000_000];
-/// The time in a line of the mask kernel.
+/// Name of the timing field in the mask kernel's output.
 const MASK_NS: &str = "ns_per_parameter_and_mask";
 
 /// Options of `cargo xtask bench secagg`.
@@ -33,14 +33,13 @@ const MASK_NS: &str = "ns_per_parameter_and_mask";
         cargo xtask bench secagg --peers --cells kernel,10x1e6"
 )]
 pub struct SecaggArgs {
-    /// Measure Flower beside us: installs it into target/bench/venv, with pip.
+    /// Also measure Flower, which pip installs into target/bench/venv.
     #[arg(long)]
     peers: bool,
     /// Fewer and smaller cells.
     #[arg(long)]
     quick: bool,
-    /// Only these cells, as `10x1e6` (with what Flower is asked beside them); a wrong name lists
-    /// all.
+    /// Run only these cells, such as `10x1e6`, and their Flower counterparts. An unknown name lists all cells.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     cells: Vec<String>,
     /// Timed rounds of every cell that has rounds, instead of each cell's own number.
@@ -53,7 +52,7 @@ pub fn run(repo: &Repo, args: &SecaggArgs) -> Result<()> {
     cell::run(repo, "secagg", &select(plan(args), &args.cells)?, |lines| figures(lines, args.peers))
 }
 
-/// Our rounds over real connections.
+/// Returns a cell that measures Tributary's rounds over real connections.
 pub fn round(nodes: u64, dim: u64, rounds: u32) -> Cell {
     let arguments = format!("round --nodes {nodes} --dim {dim} --rounds {rounds}");
     Cell::new(cohort(nodes, dim), Program::Secagg, arguments)
@@ -73,7 +72,7 @@ fn plan(args: &SecaggArgs) -> Vec<(Cell, Vec<Cell>)> {
         let flower = [true, false].map(|secagg| flower_round(dim, secagg, rounds(3, 2)));
         cells.push((round(NODES, dim, rounds(5, 3)), beside(flower)));
     }
-    // For the memory, which one round shows; the last has the size of a foundation model's first step.
+    // These cells measure memory, for which one round suffices. The last has the size of a small foundation model.
     let large = [(50, 10_000_000, 2), (100, 10_000_000, 1), (NODES, 100_000_000, 1)];
     for (nodes, dim, usual) in large.into_iter().filter(|_| !args.quick) {
         cells.push((round(nodes, dim, rounds(usual, 1)), Vec::new()));
@@ -126,7 +125,7 @@ fn select(plan: Vec<(Cell, Vec<Cell>)>, names: &[String]) -> Result<Vec<Cell>> {
 fn figures(lines: &[Value], peers: bool) -> Value {
     let seconds = |fields: Value| by_cohort(like(lines, &fields), |line| time(line, "round_s"));
     let round_seconds = seconds(json!({"bench": "round"}));
-    // For one parameter, what goes per parameter says nothing.
+    // Per-parameter figures are meaningless for a vector of one parameter.
     let large = || like(lines, &json!({"bench": "round"})).filter(|line| line["dim"] != 1);
     let memory = |field: &str| {
         by_cohort(large(), |line| ratio(line[field].as_f64()?, line["model_bytes"].as_f64()?))
@@ -160,7 +159,7 @@ fn figures(lines: &[Value], peers: bool) -> Value {
     file
 }
 
-/// The fastest kernel's time at the largest dimension, so that caches do not flatter.
+/// The fastest kernel's time at the largest dimension, so that caches do not distort the result.
 fn mask_ns(lines: &[Value], bits: u64) -> Option<f64> {
     let masks = || like(lines, &json!({"bench": "mask", "bits": bits}));
     let largest = masks().filter_map(|line| line["d"].as_u64()).max()?;
@@ -200,7 +199,7 @@ fn dimension(d: u64) -> String {
     }
 }
 
-/// A cohort of nodes that sums vectors of `dim` parameters.
+/// Returns the cell name for `nodes` nodes and `dim` parameters, such as `10x1e6`.
 fn cohort(nodes: u64, dim: u64) -> String {
     format!("{nodes}x{}", dimension(dim))
 }

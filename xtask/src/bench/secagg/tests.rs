@@ -1,4 +1,4 @@
-//! Which cells run, and figures from lines as the programs print them.
+//! Tests of cell selection, and of the figures derived from sample output.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! Who takes part in a measured round and what all parties agree on. Keys are derived from one seed,
-//! so that every process of a run knows the roster without being told it.
+//! The parties of a benchmark round and their shared parameters. Keys are derived from one seed, so every process can
+//! compute the roster.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use tributary_secagg::{
     Thresholds, hash,
 };
 
-/// The least survivors asked for where the cohort allows it.
+/// Minimum number of survivors, if the cohort is at least that large.
 pub const FLOOR: u16 = 5;
 
-/// How many nodes sum what.
+/// The number of nodes and the shape of their vectors.
 #[derive(Debug, Clone, Args, Serialize, Deserialize)]
 pub struct Size {
-    /// Nodes.
+    /// Number of nodes.
     #[arg(long)]
     pub nodes: u16,
-    /// Parameters of the vector.
+    /// Number of parameters in the vector.
     #[arg(long)]
     pub dim: u32,
-    /// Bits of a lane.
+    /// Lane width in bits.
     #[arg(long, default_value_t = 26, value_parser = clap::value_parser!(u8).range(1..=32))]
     pub bits: u8,
 }
@@ -32,7 +32,7 @@ pub struct Size {
 /// The parties of a run.
 #[derive(Debug, Clone)]
 pub struct Federation {
-    /// Nodes, parameters, bits.
+    /// Number of nodes, vector length and lane width.
     pub size: Size,
     /// The parties' public keys and the thresholds.
     pub roster: Arc<Roster>,
@@ -47,7 +47,7 @@ impl Federation {
     /// If there are no such thresholds.
     pub fn new(size: &Size, gamma: f64, delta: f64, seed: Digest) -> Result<Self> {
         let thresholds = Thresholds::solve(size.nodes, gamma, delta, FLOOR.min(size.nodes))
-            .with_context(|| format!("{} nodes cannot be protected like this", size.nodes))?;
+            .with_context(|| format!("no valid thresholds exist for {} nodes with these settings", size.nodes))?;
         let key = |number| identity(&seed, number).map(|identity| identity.verifying_key());
         let members = (0..size.nodes).map(key).collect::<Result<_>>()?;
         let roster =
@@ -60,7 +60,7 @@ impl Federation {
         self.roster.job.0
     }
 
-    /// The limits of what may be decoded.
+    /// Returns the size limits for decoding messages.
     pub fn limits(&self) -> Limits {
         Limits::for_members(self.size.nodes)
     }
@@ -68,7 +68,7 @@ impl Federation {
     /// The width of a lane.
     ///
     /// # Errors
-    /// If the node is not in the federation.
+    /// If the width is not between 1 and 32 bits.
     pub fn bits(&self) -> Result<LaneBits> {
         LaneBits::new(self.size.bits).context("a lane has 1 to 32 bits")
     }
@@ -92,7 +92,7 @@ impl Federation {
         Ok(config.with_uploads(uploads).with_threads(threads))
     }
 
-    /// What every round's view has in common.
+    /// Returns the part of the round view that is the same in every round.
     ///
     /// # Errors
     /// As [`Self::bits`].
@@ -110,7 +110,7 @@ impl Federation {
     }
 }
 
-/// The key of a node, or of the aggregator for the last number.
+/// Derives the signing key of a node, or of the aggregator if `number` is `u16::MAX`.
 fn identity(seed: &Digest, number: u16) -> Result<Identity> {
     Ok(Identity::from_seed(&hash("bench identity", &[&seed.0, &number.to_le_bytes()]).0)?)
 }

@@ -1,5 +1,5 @@
-//! `kernel`: nanoseconds for each parameter and mask, every kernel that this machine has, in lanes
-//! of 16 and of 32 bits, on one thread; then one node's computation.
+//! The `kernel` benchmark: nanoseconds per parameter and mask for every available kernel, with 16-bit and 32-bit lanes
+//! on one thread. It then runs the `node` benchmark.
 
 use std::num::NonZeroUsize;
 
@@ -12,25 +12,25 @@ use tributary_secagg::mask::{Kernel, Lane, MaskKey, Sign, apply_all_with, kernel
 use crate::node_compute::{self, NodeArgs};
 use crate::output;
 
-/// Timed repetitions of each kernel, after one that is not counted.
+/// Number of timed repetitions of each kernel, after one warm-up.
 const REPETITIONS: usize = 9;
 
 /// Options of `kernel`.
 #[derive(Args)]
 pub struct KernelArgs {
-    /// Parameters of the vector that takes the masks.
+    /// Number of parameters in the masked vector.
     #[arg(long, default_value_t = 1_000_000)]
     dim: usize,
-    /// Masks that are put on in one pass.
+    /// Number of masks applied in one pass.
     #[arg(long, default_value_t = 9)]
     masks: u16,
     /// Sizes at which one node's whole computation is measured after the kernels.
     #[arg(long, value_delimiter = ',', default_value = "1000000,10000000")]
     node_dims: Vec<u32>,
-    /// Bits of a lane in the node's computation.
+    /// Lane width in bits for the node's computation.
     #[arg(long, default_value_t = 26)]
     bits: u8,
-    /// Only the kernels.
+    /// Measure only the kernels.
     #[arg(long)]
     no_node: bool,
 }
@@ -55,7 +55,7 @@ pub fn run(args: &KernelArgs) -> Result<()> {
     Ok(())
 }
 
-/// As many mask keys with alternating signs, as a node in the middle of its peers has them.
+/// Returns `count` mask keys with alternating signs, as for a node in the middle of the roster.
 pub fn masks(count: u16) -> Vec<(MaskKey, Sign)> {
     let sign = |number: u16| if number.is_multiple_of(2) { Sign::Plus } else { Sign::Minus };
     let key = |number: u16| MaskKey::copied(&hash("bench mask", &[&number.to_le_bytes()]).0);

@@ -1,9 +1,9 @@
-//! Measures the secure-aggregation stack: mask kernels, one node's computation, rounds of real
-//! processes over mutual TLS, and rounds of many nodes inside one process.
+//! Benchmarks of secure aggregation: mask kernels, one node's computation, rounds between processes over mutual TLS,
+//! and rounds of many nodes in one process.
 //!
-//! Every measurement is one JSON object on a line of standard output; progress and errors go to
-//! standard error. It knows the protocol's crates, the transport and the quantiser; it must not
-//! know the daemons, jobs, budgets or a peer that it is compared with.
+//! Each measurement is one JSON line on standard output; progress and errors go to standard error. This program depends
+//! on the protocol crates, the transport and the quantiser. It must not depend on the daemons, jobs, budgets or a
+//! system that it is compared with.
 
 mod federation;
 mod kernel;
@@ -35,10 +35,10 @@ enum Benchmark {
     Round(round::Plan),
     /// Rounds of many nodes inside this process, without a network.
     Virtual(virtual_round::VirtualArgs),
-    /// A node of `round`; started by it.
+    /// Internal: a node process that `round` starts.
     #[command(hide = true)]
     NodeProcess(round::NodeProcessArgs),
-    /// The aggregator of `round`; started by it.
+    /// Internal: the aggregator process that `round` starts.
     #[command(hide = true)]
     AggregatorProcess(round::AggregatorProcessArgs),
 }

@@ -1,5 +1,5 @@
-//! `node`: what one node computes for its upload, on one thread and without a network: quantise,
-//! put all masks on, pack and hash. "Quantise and mask" is what other systems are compared by.
+//! The `node` benchmark: the time that one node needs to quantise, mask, pack and hash its vector, on one thread and
+//! without a network. Comparisons with other systems use the time to quantise and mask.
 
 use std::hint::black_box;
 use std::num::NonZeroUsize;
@@ -14,24 +14,24 @@ use tributary_secagg::{Digest, LaneBits, Lanes, VectorKind, vector_root};
 use crate::kernel::masks;
 use crate::output::{self, timed};
 
-/// Timed repetitions, after one that is not counted.
+/// Number of timed repetitions, after one warm-up.
 const REPETITIONS: usize = 5;
 
 /// Options of `node`.
 #[derive(Args)]
 pub struct NodeArgs {
-    /// Parameters of the vector.
+    /// Number of parameters in the vector.
     #[arg(long)]
     pub dim: u32,
-    /// Pairwise masks; the self mask comes on top.
+    /// Number of pairwise masks, excluding the self mask.
     #[arg(long, default_value_t = 9)]
     pub masks: u16,
-    /// Bits of a lane.
+    /// Lane width in bits.
     #[arg(long, default_value_t = 26)]
     pub bits: u8,
 }
 
-/// Seconds of one repetition.
+/// Duration of each step of one repetition, in seconds.
 struct Times {
     quantise: f64,
     mask: f64,
@@ -41,7 +41,7 @@ struct Times {
 /// Runs the sub-command.
 ///
 /// # Errors
-/// If the lane width is none, or the system gives no randomness.
+/// If the lane width is invalid, or the system provides no randomness.
 pub fn run(args: &NodeArgs) -> Result<()> {
     eprintln!("node: {} parameters, {} pairwise masks and its own", args.dim, args.masks);
     let bits = LaneBits::new(args.bits).context("a lane has 1 to 32 bits")?;
@@ -77,9 +77,9 @@ pub fn run(args: &NodeArgs) -> Result<()> {
     }))
 }
 
-/// The steps of `contribution/mod.rs` for a sum without noise, which other systems do not add, and of an upload.
+/// Times the steps of `contribution/mod.rs` and of an upload. Noise is omitted, because other systems add none.
 fn once(values: &[f64], bits: LaneBits, masks: &[(MaskKey, Sign)], rng: &mut SecretRng) -> Times {
-    // As many nodes as masks: their sum must fit the ring.
+    // There is one node per mask, and the sum over all nodes must fit the ring.
     let clamp = ((1i64 << (bits.bits() - 1)) - 1) / masks.len().max(1) as i64;
     let scale = clamp as f64;
     let (mut lanes, quantise) = timed(|| {

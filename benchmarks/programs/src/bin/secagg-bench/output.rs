@@ -1,4 +1,4 @@
-//! Times, their spread, and JSON lines. It knows nothing of what is measured.
+//! Timing, summary statistics and JSON output, shared by all benchmarks.
 
 use std::io::Write as _;
 use std::time::Instant;
@@ -6,21 +6,21 @@ use std::time::Instant;
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
-/// Several times of one thing, seconds.
+/// Summary statistics of repeated timings, in seconds.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Spread {
-    /// Half of the times are not longer.
+    /// Median duration.
     pub median: f64,
-    /// The shortest.
+    /// Minimum duration.
     pub min: f64,
-    /// The longest.
+    /// Maximum duration.
     pub max: f64,
-    /// How many there are.
+    /// Number of timings.
     pub n: usize,
 }
 
 impl Spread {
-    /// The spread of some times; all zero if there are none.
+    /// Summarises `times`. All fields are zero if it is empty.
     pub fn of(times: &[f64]) -> Self {
         let mut sorted = times.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -44,18 +44,18 @@ pub fn timed<R>(work: impl FnOnce() -> R) -> (R, f64) {
     (result, start.elapsed().as_secs_f64())
 }
 
-/// One line on standard output, at once.
+/// Prints one JSON line to standard output and flushes it.
 ///
 /// # Errors
 /// If it cannot be written.
 pub fn print(line: &impl Serialize) -> Result<()> {
-    print_json(&serde_json::to_string(line).context("a result is no JSON")?)
+    print_json(&serde_json::to_string(line).context("cannot serialise a result as JSON")?)
 }
 
-/// One line that is JSON already, in the order of its fields.
+/// Prints a line of serialised JSON, preserving its field order.
 ///
 /// # Errors
-/// If it is no JSON, or cannot be written.
+/// If the text is not JSON or cannot be written.
 pub fn print_json(text: &str) -> Result<()> {
     let text = text.trim();
     let _: serde::de::IgnoredAny =

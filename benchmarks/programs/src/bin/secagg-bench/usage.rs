@@ -1,4 +1,4 @@
-//! What this process has used: memory at its highest, processor time.
+//! Peak memory and processor time of this process.
 
 use std::ops::{AddAssign, Sub};
 
@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 /// Processor time, seconds.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct Cpu {
-    /// In the program.
+    /// Time in user mode.
     pub user: f64,
-    /// In the operating system on its behalf.
+    /// Time in kernel mode.
     pub system: f64,
 }
 
 impl Cpu {
-    /// Of this process since its start; zero where the system does not say.
+    /// Returns this process's processor time so far, or zero if it is unavailable.
     pub fn of_process() -> Self {
         let seconds =
             |time: nix::sys::time::TimeVal| time.tv_sec() as f64 + time.tv_usec() as f64 / 1e6;
@@ -25,7 +25,7 @@ impl Cpu {
         })
     }
 
-    /// The time of one of `parts` equal parts.
+    /// Divides the time by `parts`.
     pub fn per(self, parts: usize) -> Self {
         let parts = parts.max(1) as f64;
         Self { user: self.user / parts, system: self.system / parts }
@@ -47,7 +47,7 @@ impl AddAssign for Cpu {
     }
 }
 
-/// The most memory this process has had resident, bytes (`VmHWM`); `None` off Linux.
+/// Returns this process's peak resident memory in bytes (`VmHWM`), or `None` on systems other than Linux.
 pub fn peak_rss_bytes() -> Option<u64> {
     tributary_tests::memory("self", "VmHWM:")
 }

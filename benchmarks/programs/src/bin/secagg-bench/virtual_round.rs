@@ -16,13 +16,13 @@ use crate::usage::peak_rss_bytes;
 pub struct VirtualArgs {
     #[command(flatten)]
     size: Size,
-    /// Share of the nodes that vanish after the grant.
+    /// Fraction of the nodes that drop out after the upload grant.
     #[arg(long, default_value_t = 0.05)]
     dropout: f64,
-    /// Share of the nodes that may be corrupt.
+    /// Fraction of the nodes that may be corrupt.
     #[arg(long, default_value_t = 0.1)]
     gamma: f64,
-    /// Threads that work on nodes, and those of the aggregator's machine.
+    /// Number of threads for the nodes, and for the aggregator's state machine.
     #[arg(long, default_value = "2")]
     threads: NonZeroUsize,
 }
@@ -30,7 +30,7 @@ pub struct VirtualArgs {
 /// Runs the sub-command.
 ///
 /// # Errors
-/// If there are no thresholds for it, or a machine refuses something.
+/// If no valid thresholds exist, or a state machine rejects a message.
 pub fn run(args: &VirtualArgs) -> Result<()> {
     let VirtualArgs { size: Size { nodes, dim, bits }, dropout, gamma, threads } = *args;
     let settings = Settings {

@@ -1,5 +1,5 @@
-//! The aggregator's process: a server of the transport, and one thread, this one, that owns the
-//! protocol's machine. It prints what was measured.
+//! The aggregator process: a transport server, and the main thread, which owns the protocol state machine and prints
+//! the measurements.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -28,9 +28,9 @@ use crate::federation::Federation;
 use crate::output::{self, Spread};
 use crate::usage::{Cpu, peak_rss_bytes};
 
-/// Messages that may wait for the machine, from all nodes together: as at `aggregator serve`.
+/// Capacity of the state machine's message queue, shared by all nodes, as in `aggregator serve`.
 const WAITING: usize = 16;
-/// Processes that compute on few cores answer late; that is no fault of theirs.
+/// Connection timeout. It is long because processes that share few cores respond late.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Runs the aggregator of a run and prints its line.
@@ -46,11 +46,11 @@ pub fn run(args: &AggregatorProcessArgs) -> Result<()> {
     let (stop, stopped) = oneshot::channel();
     let server = runtime.block_on(listen(&args.dir, &federation, events, stopped))?;
     let hub = Hub::new(inbox, runtime.handle().clone());
-    // The hub goes with the runner: then the sessions end, and the nodes with them.
+    // The hub is dropped with the runner, which ends the sessions and therefore the nodes.
     let line = measure(&plan, federation, hub, &args.dir)?;
-    // Nobody waits for it if it is gone already.
+    // Sending fails only if the server has already stopped.
     let _ = stop.send(());
-    runtime.block_on(server).context("the server broke")??;
+    runtime.block_on(server).context("the server failed")??;
     output::print(&line)
 }
 
@@ -76,7 +76,7 @@ async fn listen(
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("cannot listen")?;
     let address = listener.local_addr()?;
     let shutdown = async move {
-        // Whoever holds the other end and is gone wants the same.
+        // A dropped sender also means shutdown.
         let _ = stopped.await;
         drop(revoked);
     };
@@ -132,7 +132,7 @@ fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Res
         "rounds_s": rounds_s,
         "wall_s_per_round": wall / counted as f64,
         "phases": phases,
-        // Time inside the aggregator's machine, of `round_s`.
+        // The part of `round_s` spent in the aggregator's state machine.
         "machine_s": median(&|round| round.machine_s),
         "setup_s": setup_s,
         "peak_rss_bytes": peak_rss_bytes(),

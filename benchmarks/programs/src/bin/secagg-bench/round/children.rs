@@ -1,7 +1,6 @@
-//! The processes of a run: started from this program's own file, watched, and ended with it.
+//! Starts, monitors and stops the child processes of a run, which use this program's executable.
 //!
-//! Each has a pipe as its standard input and ends when that closes, so that nobody is left behind
-//! even if this process is killed.
+//! Each child exits when the pipe on its standard input closes, so none is left running even if this process is killed.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -13,13 +12,12 @@ use tributary_launcher::command::tail;
 
 /// Lines of a failed process's standard error that are shown.
 const TAIL: usize = 8;
-/// Failed processes of which that is shown.
+/// Maximum number of failed processes whose standard error is shown.
 const SHOWN: usize = 3;
-/// How long the others may take to fail, too, once one has: the first one seen need not be the one
-/// that it began with.
+/// Time to wait for further failures, because the first one observed may not be the cause.
 const AFTERMATH: std::time::Duration = std::time::Duration::from_millis(500);
 
-/// Processes that end when this value does.
+/// Child processes, which are killed when this value is dropped.
 pub struct Children {
     program: PathBuf,
     dir: PathBuf,
@@ -36,12 +34,12 @@ struct One {
 }
 
 impl Children {
-    /// Processes of the run in `dir`.
+    /// Creates an empty set of processes for the run in `dir`.
     ///
     /// # Errors
     /// If this program cannot find its own file.
     pub fn new(dir: &Path) -> Result<Self> {
-        let program = std::env::current_exe().context("cannot find the own program")?;
+        let program = std::env::current_exe().context("cannot find this program's executable")?;
         Ok(Self { program, dir: dir.to_owned(), all: Vec::new() })
     }
 
@@ -68,10 +66,10 @@ impl Children {
         Ok(())
     }
 
-    /// Whether any process is still there.
+    /// Returns whether any process is still running.
     ///
     /// # Errors
-    /// Which processes failed, and the end of what they said.
+    /// If processes have failed. The error names them and includes the end of their standard error.
     pub fn check(&mut self) -> Result<bool> {
         let first = self.look()?;
         if first.is_empty() {
@@ -87,7 +85,7 @@ impl Children {
         bail!(text)
     }
 
-    /// What a process printed.
+    /// Returns the standard output of a process.
     ///
     /// # Errors
     /// If it cannot be read.
@@ -96,8 +94,8 @@ impl Children {
         fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
     }
 
-    /// The processes that have failed so far: nodes before the aggregator that lost them, and those
-    /// that were killed before those that ended.
+    /// Returns the failed processes, likely causes first: nodes before the aggregator, and killed processes before
+    /// those that exited.
     fn look(&mut self) -> Result<Vec<Failed>> {
         let mut failed = Vec::new();
         for one in self.all.iter_mut().rev() {
@@ -112,7 +110,7 @@ impl Children {
         Ok(failed)
     }
 
-    /// The failed processes with the end of what the first of them said.
+    /// Lists the failed processes, with the end of standard error for the first few.
     fn told(&self, failed: &[Failed]) -> String {
         let mut text = String::new();
         for (position, (name, status)) in failed.iter().enumerate() {
@@ -131,7 +129,7 @@ impl Children {
 impl Drop for Children {
     fn drop(&mut self) {
         for one in &mut self.all {
-            // It may have ended by itself; then there is nothing to do.
+            // The process may already have exited.
             let _ = one.child.kill();
         }
         for one in &mut self.all {

@@ -1,5 +1,5 @@
-//! The sessions as the owner of the machine sees them: messages in, messages out, bytes counted. A
-//! message to many nodes is encoded once, and its bytes are shared.
+//! Routes messages between the sessions and the state machine, and counts their bytes. A broadcast is encoded once, and
+//! its bytes are shared.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,26 +14,26 @@ use tributary_secagg::{NodeIndex, NodeMessage, NodeSet, ServerMessage, ServerOut
 
 use super::session::{Event, is_vector};
 
-/// Nothing at all for this long means that a run hangs.
+/// A run counts as hung after this long without an event.
 const SILENCE: Duration = Duration::from_secs(600);
 
 /// Bytes of frames, without envelope, HTTP/2 and TLS.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub struct FrameBytes {
-    /// All of them.
+    /// Total bytes.
     pub all: u64,
-    /// Of chunks of vectors.
+    /// Bytes in vector chunks.
     pub vectors: u64,
 }
 
-/// Everybody's session.
+/// The sessions of all nodes.
 pub struct Hub {
     events: mpsc::Receiver<Event>,
     runtime: Handle,
     outboxes: BTreeMap<NodeIndex, mpsc::Sender<Bytes>>,
-    /// From the nodes.
+    /// Bytes received from the nodes.
     pub up: FrameBytes,
-    /// To the nodes.
+    /// Bytes sent to the nodes.
     pub down: FrameBytes,
 }
 
@@ -44,23 +44,23 @@ impl FrameBytes {
         self.vectors += if vector { bytes } else { 0 };
     }
 
-    /// What came since.
+    /// Returns the bytes counted since `before`.
     pub fn since(self, before: Self) -> Self {
         Self { all: self.all - before.all, vectors: self.vectors - before.vectors }
     }
 }
 
 impl Hub {
-    /// Sessions whose events come over `events`; to be used outside the runtime.
+    /// Creates a hub that receives `events`. It blocks, so it must be used outside the runtime.
     pub fn new(events: mpsc::Receiver<Event>, runtime: Handle) -> Self {
         let (up, down) = (FrameBytes::default(), FrameBytes::default());
         Self { events, runtime, outboxes: BTreeMap::new(), up, down }
     }
 
-    /// Waits until so many nodes are there.
+    /// Waits until `nodes` nodes have connected.
     ///
     /// # Errors
-    /// If one is lost, or none comes.
+    /// If a node disconnects or the wait times out.
     pub fn gather(&mut self, nodes: u16) -> Result<()> {
         while self.outboxes.len() < usize::from(nodes) {
             match self.event()? {
@@ -68,7 +68,7 @@ impl Hub {
                     let known = self.outboxes.insert(node, outbox);
                     ensure!(known.is_none(), "node {node} connected twice");
                 }
-                Event::Message(node, ..) => bail!("node {node} spoke before it was asked"),
+                Event::Message(node, ..) => bail!("node {node} sent a message before the run started"),
                 Event::Closed(node, why) => bail!("node {node} was lost: {why}"),
             }
         }
@@ -90,7 +90,7 @@ impl Hub {
         }
     }
 
-    /// Sends what a machine wants sent; the outputs that are nothing to send.
+    /// Sends the messages among the state machine's outputs, and returns the other outputs.
     ///
     /// # Errors
     /// If a node's queue is full or closed.
@@ -127,7 +127,7 @@ impl Hub {
 
     fn event(&mut self) -> Result<Event> {
         let next = async { timeout(SILENCE, self.events.recv()).await };
-        let event = self.runtime.block_on(next).context("no node says anything any more")?;
+        let event = self.runtime.block_on(next).context("timed out waiting for the nodes")?;
         event.context("the server has stopped")
     }
 }

@@ -27,7 +27,7 @@ use crate::output;
 use children::Children;
 pub use plan::Plan;
 
-/// How often the processes are looked at.
+/// Interval at which the child processes are polled.
 const POLL: Duration = Duration::from_millis(20);
 
 /// Options of a node's process.
@@ -36,7 +36,7 @@ pub struct NodeProcessArgs {
     /// The run's folder.
     #[arg(long)]
     dir: PathBuf,
-    /// Which node it is.
+    /// Index of the node.
     #[arg(long)]
     node: u16,
 }
@@ -49,11 +49,11 @@ pub struct AggregatorProcessArgs {
     dir: PathBuf,
 }
 
-/// Runs the sub-command.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// Which process failed, with the end of what it said; or that the run was interrupted. No process
-/// is left behind.
+/// If the run is interrupted or a process fails; the error includes the end of its standard error. All child processes
+/// are stopped.
 pub fn run(args: Plan) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {

@@ -8,7 +8,7 @@ use tributary_secagg::{CHUNK_LANES, PackedSum, Scratch, Spool};
 
 use super::vectors::Arithmetic;
 
-/// Shorter values stay in memory, bytes: as at `aggregator serve`.
+/// Values smaller than this many bytes stay in memory, as in `aggregator serve`.
 const LONG: usize = 1 << 20;
 
 /// Scratch files in the folder of a run.
@@ -24,7 +24,7 @@ pub struct Model {
 }
 
 impl Model {
-    /// The model that a job begins with.
+    /// Creates the initial model.
     pub fn first(dim: u32, scratch: Scratch) -> Self {
         let mut bytes = scratch.spool(4 * dim as usize);
         for first in (0..dim).step_by(CHUNK_LANES) {

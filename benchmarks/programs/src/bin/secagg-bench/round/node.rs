@@ -22,12 +22,12 @@ use super::watch::end_with_parent;
 use crate::usage::{Cpu, peak_rss_bytes};
 use tributary_federation::secagg::party::{self, Party, Reply, Vectors};
 
-/// Frames that may wait for the connection; a chunk is the largest.
+/// Capacity of the outgoing frame queue. The largest frame is one chunk.
 const WAITING: usize = 2;
-/// As at the aggregator.
+/// Connection timeout, the same as at the aggregator.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// The model of this node, and what it adds to it.
+/// This node's model and simulated update.
 struct Training {
     dir: PathBuf,
     node: u16,
@@ -35,7 +35,7 @@ struct Training {
     /// The model plus this node's step.
     parameters: Vec<f32>,
     rng: SecretRng,
-    /// The last sum's memory.
+    /// The buffer of the previous sum, kept for reuse.
     spare: Option<Lanes>,
 }
 
@@ -105,7 +105,7 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
         let frame = match ToNode::try_from(frame)? {
             ToNode::Secagg(Secagg { frame, .. }) => frame,
             ToNode::Welcome(_) => continue,
-            other => bail!("the aggregator said {other:?}"),
+            other => bail!("unexpected message from the aggregator: {other:?}"),
         };
         let message = ServerMessage::decode(&frame, &limits)?;
         drop(frame);

@@ -1,5 +1,5 @@
-//! What the processes of a run share: a folder with the plan, the credentials of each, the address
-//! of the aggregator and what nodes say about their vectors.
+//! The folder that the processes of a run share. It holds the plan, the credentials, the aggregator's address and the
+//! nodes' reports on their vectors.
 
 use std::fs;
 use std::num::NonZeroUsize;
@@ -26,34 +26,34 @@ const ENDPOINT: &str = "endpoint";
 /// A run: the options of `round`, and a seed.
 #[derive(Debug, Clone, clap::Args, Serialize, Deserialize)]
 pub struct Plan {
-    /// Nodes, parameters, bits.
+    /// Number of nodes, vector length and lane width.
     #[command(flatten)]
     pub size: Size,
-    /// Timed rounds, after one that is not counted.
+    /// Number of timed rounds, after one warm-up.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
-    /// Nodes that upload at a time.
+    /// Maximum number of concurrent uploads.
     #[arg(long, default_value = "4")]
     pub uploads: NonZeroUsize,
-    /// Threads on which the aggregator's machine adds, unmasks and hashes.
+    /// Number of threads on which the aggregator adds, unmasks and hashes.
     #[arg(long, default_value = "1")]
     pub threads: NonZeroUsize,
-    /// Share of the nodes that may be corrupt.
+    /// Fraction of the nodes that may be corrupt.
     #[arg(long, default_value_t = 0.2)]
     pub gamma: f64,
-    /// Share of the nodes that may be missing.
+    /// Fraction of the nodes that may drop out.
     #[arg(long, default_value_t = 0.2)]
     pub delta: f64,
-    /// What the signing keys come from, in hexadecimal.
+    /// Seed of the signing keys, in hexadecimal.
     #[arg(skip)]
     pub seed: String,
 }
 
 impl Plan {
-    /// Writes the plan and everybody's credentials below `dir`, from an authority made for it.
+    /// Writes the plan and all credentials into `dir`, using a new certificate authority.
     ///
     /// # Errors
-    /// If the parameters protect nobody, or a file cannot be written.
+    /// If no valid thresholds exist or a file cannot be written.
     pub fn prepare(&self, dir: &Path) -> Result<()> {
         self.federation()?;
         let now = SystemTime::now();
@@ -81,17 +81,17 @@ impl Plan {
         read_json(&dir.join(PLAN))
     }
 
-    /// The parties.
+    /// Derives the federation of this run.
     ///
     /// # Errors
-    /// If there are no thresholds for them.
+    /// If no valid thresholds exist.
     pub fn federation(&self) -> Result<Federation> {
         let seed = Digest::from_hex(&self.seed)?;
         Federation::new(&self.size, self.gamma, self.delta, seed)
     }
 }
 
-/// A seed for the signing keys of a run: a fresh key's fingerprint is as random as any.
+/// Returns a random seed for the signing keys of a run, by hashing a fresh key.
 ///
 /// # Errors
 /// If the system gives no randomness.
@@ -99,17 +99,17 @@ pub fn random_seed() -> Result<String> {
     Ok(hash("bench seed", &[&Identity::generate()?.verifying_key().0]).to_string())
 }
 
-/// The name of a node, in its certificate and of its folder.
+/// Returns the name of a node, used for its certificate and its folder.
 pub fn name(node: u16) -> String {
     format!("node-{node}")
 }
 
-/// The node of that name.
+/// Parses a node's index from its name.
 pub fn node_of(name: &AgencyName) -> Option<u16> {
     name.as_str().strip_prefix("node-")?.parse().ok()
 }
 
-/// The authority of a run, PEM.
+/// Reads the run's CA certificate in PEM format.
 ///
 /// # Errors
 /// If it cannot be read.
@@ -117,7 +117,7 @@ pub fn authority(dir: &Path) -> Result<String> {
     fs::read_to_string(dir.join(AUTHORITY)).context("cannot read the authority")
 }
 
-/// Tells the nodes where the aggregator listens.
+/// Publishes the aggregator's address for the nodes.
 ///
 /// # Errors
 /// If it cannot be written.
@@ -125,17 +125,17 @@ pub fn announce(dir: &Path, endpoint: &str) -> Result<()> {
     replace(&dir.join(ENDPOINT), endpoint.as_bytes())
 }
 
-/// Where the aggregator listens, once it does.
+/// Returns the aggregator's address, once it is listening.
 pub fn endpoint(dir: &Path) -> Option<String> {
     fs::read_to_string(dir.join(ENDPOINT)).ok()
 }
 
-/// Where a node writes what it handed in.
+/// Returns the path of a node's report on its contribution to a round.
 pub fn handed_in(dir: &Path, node: u16, round: u32) -> PathBuf {
     dir.join(name(node)).join(format!("round-{round}.json"))
 }
 
-/// Writes a file that others read, whole or not at all.
+/// Writes a JSON file atomically, because other processes read it.
 ///
 /// # Errors
 /// If it cannot be written.
@@ -143,10 +143,10 @@ pub fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
     replace(path, &serde_json::to_vec(value)?)
 }
 
-/// Reads such a file.
+/// Reads a JSON file.
 ///
 /// # Errors
-/// If it cannot be read or is something else.
+/// If it cannot be read or parsed.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T> {
     let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     serde_json::from_slice(&bytes).with_context(|| format!("cannot parse {}", path.display()))

@@ -1,5 +1,5 @@
-//! Epoch and rounds at the aggregator, with the clock: a round lasts from its opening to the
-//! certified result. What is checked afterwards is not timed.
+//! Runs and times the key epoch and the rounds at the aggregator. A round lasts from its opening to its certificate;
+//! later checks are not timed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,25 +20,25 @@ use crate::output::timed;
 use crate::usage::Cpu;
 use tributary_federation::secagg::party::{Facts, state_of};
 
-/// A round as it was measured.
+/// The measurements of one round.
 pub struct Measured {
-    /// From the opening to the certified result.
+    /// Seconds from the opening to the certified result.
     pub round_s: f64,
-    /// The same by phases.
+    /// Seconds per phase.
     pub phases: BTreeMap<&'static str, f64>,
-    /// Inside the machine.
+    /// Seconds spent in the state machine.
     pub machine_s: f64,
     /// The largest difference between the mean and the exact one.
     pub error: f64,
-    /// Whether the sum is that of what the nodes say they handed in.
+    /// Whether the sum matches the checksums that the nodes reported.
     pub exact: bool,
     /// Processor time of all nodes since their start, up to this round's vectors.
     pub nodes_cpu: Cpu,
-    /// The most memory that any node had had by then, bytes.
+    /// Highest peak memory of any node so far, in bytes.
     pub node_peak_rss_bytes: Option<u64>,
 }
 
-/// The aggregator's machines, one after the other.
+/// Drives the aggregator's state machines in sequence.
 pub struct Runner {
     /// The sessions.
     pub hub: Hub,
@@ -52,7 +52,7 @@ pub struct Runner {
     dir: PathBuf,
 }
 
-/// A round that is going on.
+/// A round in progress.
 struct Running {
     machine: ServerRound,
     began: Instant,
@@ -65,10 +65,10 @@ struct Running {
 }
 
 impl Runner {
-    /// An aggregator whose nodes are there.
+    /// Creates a runner for nodes that have already connected.
     ///
     /// # Errors
-    /// If the plan is none.
+    /// If the plan is invalid.
     pub fn new(plan: &Plan, federation: Federation, hub: Hub, dir: &Path) -> Result<Self> {
         let scratch = model::scratch(dir);
         let config =
@@ -80,7 +80,7 @@ impl Runner {
         Ok(Self { hub, federation, config, base, at, epoch: None, arithmetic, model, dir })
     }
 
-    /// Sets the epoch up; the seconds it took.
+    /// Sets up the key epoch and returns the duration in seconds.
     ///
     /// # Errors
     /// If any node fails in it.
@@ -105,7 +105,7 @@ impl Runner {
         Ok(began.elapsed().as_secs_f64())
     }
 
-    /// The distance between two neighbouring values of a parameter.
+    /// Returns the quantisation step.
     pub fn step(&self) -> f64 {
         self.arithmetic.step()
     }
@@ -113,7 +113,7 @@ impl Runner {
     /// Runs one round with all nodes.
     ///
     /// # Errors
-    /// If anything goes otherwise than it should: there is nothing to measure then.
+    /// On any deviation from a normal round, which would invalidate the measurement.
     pub fn round(&mut self) -> Result<Measured> {
         let epoch = self.epoch.as_ref().context("no epoch")?;
         let view = self.at.view(&self.base);

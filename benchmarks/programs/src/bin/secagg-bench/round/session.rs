@@ -1,6 +1,5 @@
-//! The aggregator's side of a connection: frames are read and parsed here, off the task that owns
-//! the protocol's machine, and handed on over a bounded channel, so that HTTP/2's flow control
-//! holds back whoever sends faster than the machine takes.
+//! The aggregator's side of a connection. Frames are parsed here, outside the task that owns the state machine, and
+//! forwarded over a bounded channel, so HTTP/2 flow control slows down fast senders.
 
 use std::pin::Pin;
 use std::time::SystemTime;
@@ -20,31 +19,31 @@ use tributary_wire::{PROTOCOL_VERSION, Text};
 
 use super::plan;
 
-/// Frames to one node that may wait: a sum of 2^32 bytes in chunks, and what goes before. The bytes
-/// are shared between the nodes.
+/// Capacity of each node's outgoing queue: enough for the chunks of a 2^32-byte sum and the preceding frames. The
+/// queues share the bytes.
 pub const OUTBOX: usize = 20_000;
 
-/// What a session tells the owner of the machine.
+/// An event that a session sends to the state machine's thread.
 pub enum Event {
-    /// A node is there.
+    /// A node has connected.
     Opened(NodeIndex, mpsc::Sender<Bytes>),
-    /// A node's message, and the bytes of its frame.
+    /// A node's message, and the size of its frame in bytes.
     Message(NodeIndex, Box<NodeMessage>, usize),
-    /// A node is gone, and why.
+    /// A node has disconnected, for the given reason.
     Closed(NodeIndex, String),
 }
 
 /// The federation's service.
 pub struct Sessions {
-    /// To the owner of the machine.
+    /// Channel to the state machine's thread.
     pub events: mpsc::Sender<Event>,
-    /// What may be decoded.
+    /// Size limits for decoding messages.
     pub limits: Limits,
-    /// The job, for frames.
+    /// The job hash that frames carry.
     pub job: [u8; 32],
 }
 
-/// The service that this aggregator has not.
+/// An enrolment service that rejects every request.
 pub struct NoEnrolment;
 
 #[tonic::async_trait]
@@ -66,7 +65,7 @@ impl Federation for Sessions {
         let mut incoming = request.into_inner();
         let hello = incoming.message().await?.map(FromNode::try_from);
         let Some(Ok(FromNode::Hello(_))) = hello else {
-            return Err(Status::invalid_argument("the first frame is a hello"));
+            return Err(Status::invalid_argument("the first frame must be a hello"));
         };
         let (outbox, outgoing) = mpsc::channel(OUTBOX);
         let stopping = |_| Status::unavailable("the aggregator is stopping");
@@ -80,7 +79,7 @@ impl Federation for Sessions {
     }
 }
 
-/// Hands on what a node sends until its session ends.
+/// Forwards a node's messages until its session ends.
 async fn forward(
     node: NodeIndex,
     mut incoming: NodeFrames,
@@ -101,7 +100,7 @@ async fn forward(
             return;
         }
     };
-    // Nobody listens any more once the run is over.
+    // The receiver is dropped once the run is over.
     let _ = events.send(Event::Closed(node, why)).await;
 }
 

@@ -1,9 +1,8 @@
-//! The vectors of a measured round and the arithmetic between parameters and lanes, the same at the
-//! nodes and at the aggregator.
+//! The vectors of a benchmark round, and the conversion between parameters and lanes that all parties use.
 //!
-//! A node hands in the global model plus its own step, 0.005 or 0.015 a parameter in turn, 0.01 in
-//! the mean; the next model is the mean of what was handed in. So the aggregator knows the exact
-//! mean before rounding, and from what the nodes write down the exact sum after it.
+//! A node contributes the global model plus its own step, which alternates between 0.005 and 0.015 per parameter (0.01
+//! on average). The next model is the mean of the contributions. The aggregator can therefore compute the exact mean
+//! before rounding, and check the rounded sum against the nodes' checksums.
 
 use std::ops::Range;
 
@@ -15,47 +14,46 @@ use tributary_secagg::{CHUNK_LANES, LaneBits, Lanes, PackedSum};
 use crate::federation::Size;
 use crate::usage::Cpu;
 
-/// Coordinates of a vector that a node writes down.
+/// Number of vector coordinates that a node reports.
 const SAMPLES: usize = 64;
-/// Parameters that are worked on together.
+/// Number of parameters per vectorised group.
 const GROUP: usize = 8;
-/// The two steps.
+/// The two step sizes, which alternate between parameters.
 const STEPS: [f32; 2] = [0.005, 0.015];
 
-/// From parameters to lanes and back.
+/// Converts between parameters and lanes.
 #[derive(Debug, Clone, Copy)]
 pub struct Arithmetic {
     bits: LaneBits,
     nodes: u16,
     clamp: i64,
     scale: f64,
-    /// From a sum's integer to the mean.
+    /// Factor that converts an integer of the sum to the mean.
     factor: f64,
 }
 
-/// What a node writes down about the integers it handed in: all of it adds up modulo 2 to the lane
-/// width.
+/// Checksums of a node's quantised vector. They are additive modulo `2^bits`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Checks {
     /// Sum of each chunk's lanes.
     pub chunks: Vec<u32>,
-    /// Lanes at fixed places.
+    /// Lane values at fixed positions.
     pub samples: Vec<u32>,
 }
 
-/// What a node says about a round.
+/// A node's report on one round.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct HandedIn {
-    /// Its integers.
+    /// Checksums of the node's quantised vector.
     pub checks: Checks,
-    /// Processor time it had used by then.
+    /// The node's processor time so far.
     pub cpu: Cpu,
-    /// The most memory it had had by then: that of the rounds before, whose vectors are as long.
+    /// The node's peak memory so far. It reflects the earlier rounds, whose vectors have the same length.
     pub peak_rss_bytes: Option<u64>,
 }
 
 impl Arithmetic {
-    /// For that many rounds, with as fine a step as the ring allows.
+    /// Chooses the finest quantisation step for which `rounds` rounds fit the ring.
     pub fn new(size: &Size, bits: LaneBits, rounds: u32) -> Self {
         let clamp = ((1i64 << (bits.bits() - 1)) - 1) / i64::from(size.nodes.max(1));
         // The first model lies within 0.1, and every round adds at most the larger step.
@@ -65,12 +63,12 @@ impl Arithmetic {
         Self { bits, nodes: size.nodes, clamp, scale, factor }
     }
 
-    /// The distance between two neighbouring values of a parameter.
+    /// Returns the quantisation step.
     pub fn step(&self) -> f64 {
         1.0 / self.scale
     }
 
-    /// These parameters of the model that a job begins with.
+    /// Returns the given range of the initial model's parameters.
     pub fn first_model(parameters: Range<u32>) -> Vec<f32> {
         let value = |i: u32| (i.wrapping_mul(2_654_435_761) >> 16) as f32 / 65_536.0;
         parameters.map(|i| 0.2 * value(i) - 0.1).collect()
@@ -83,8 +81,8 @@ impl Arithmetic {
         model
     }
 
-    /// A node's vector: its parameters rounded to lanes. `spare` is memory that is not needed any
-    /// more; fresh memory costs more than the arithmetic.
+    /// Quantises a node's parameters to lanes. It reuses the buffer `spare`, because allocation costs more than the
+    /// arithmetic.
     pub fn hand_in(
         &self,
         parameters: &[f32],
@@ -119,11 +117,10 @@ impl Arithmetic {
         Ok(())
     }
 
-    /// Replaces the model by the mean that a sum stands for; the largest difference between that
-    /// mean and the exact one.
+    /// Replaces the model by the mean that `sum` encodes, and returns the largest deviation from the exact mean.
     ///
     /// # Errors
-    /// If the sum is as long as no model.
+    /// If the sum and the model differ in length.
     pub fn apply(&self, sum: &Lanes, model: &mut [f32]) -> Result<f64> {
         ensure!(sum.len() == model.len(), "a sum of {} lanes", sum.len());
         Ok(match sum {
@@ -132,14 +129,14 @@ impl Arithmetic {
         })
     }
 
-    /// The checks of a vector.
+    /// Computes the checksums of a vector.
     pub fn checks(&self, lanes: &Lanes) -> Checks {
         let mut checks = Checks::default();
         self.note(lanes, (0, lanes.len()), &mut checks);
         checks
     }
 
-    /// The checks of a sum of vectors.
+    /// Computes the checksums of a sum of vectors.
     pub fn checks_of_sum(&self, sum: &PackedSum) -> Checks {
         let mut checks = Checks::default();
         for (index, piece) in sum.pieces().enumerate() {
@@ -148,7 +145,7 @@ impl Arithmetic {
         checks
     }
 
-    /// Adds another vector's checks.
+    /// Adds another vector's checksums to `checks`.
     pub fn add(&self, checks: &mut Checks, other: &Checks) {
         let mask = self.mask();
         let pairs = |a: &mut Vec<u32>, b: &[u32]| {
@@ -178,7 +175,8 @@ impl Arithmetic {
         }
     }
 
-    /// Of whole chunks, at their place: the number of their first lane, and the length of their vector.
+    /// Appends the checksums of whole chunks. `place` holds the index of their first lane and the length of the full
+    /// vector.
     fn note(&self, lanes: &Lanes, place: (usize, usize), checks: &mut Checks) {
         match lanes {
             Lanes::Narrow(words) => self.note_words(words, place, checks),
@@ -199,7 +197,7 @@ impl Arithmetic {
         checks.samples.extend(inside.map(|word| (*word).into() & self.mask()));
     }
 
-    /// Groups of eight, so that the compiler works on several parameters at once.
+    /// Processes groups of eight parameters, so that the compiler vectorises the loop.
     fn apply_words<W: Copy + Into<u32>>(&self, words: &[W], model: &mut [f32]) -> f64 {
         let (word_groups, last_words) = words.as_chunks::<GROUP>();
         let (value_groups, last_values) = model.as_chunks_mut::<GROUP>();
@@ -218,7 +216,7 @@ impl Arithmetic {
         largest.into_iter().fold(0.0, f64::max)
     }
 
-    /// The share of the nodes that take each step, at even places and at odd ones.
+    /// Returns the fraction of nodes that take each step, at even and at odd indices.
     fn weights(&self) -> [[f64; 2]; 2] {
         let even = f64::from(self.nodes.div_ceil(2)) / f64::from(self.nodes);
         [[even, 1.0 - even], [1.0 - even, even]]
@@ -244,7 +242,7 @@ impl Arithmetic {
     }
 }
 
-/// The steps of a node at even places and at odd ones.
+/// Returns a node's steps at even and at odd indices.
 fn steps_of(node: u16) -> [f32; 2] {
     if node.is_multiple_of(2) { STEPS } else { [STEPS[1], STEPS[0]] }
 }

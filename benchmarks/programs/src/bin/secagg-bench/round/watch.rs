@@ -1,14 +1,14 @@
-//! The other end of [`super::children`]: a process that ends with the one that started it.
+//! The child's side of [`super::children`]: exits when the parent process ends.
 
 use std::io;
 
-/// The exit status of a process whose starter is gone.
+/// Exit status of a process whose parent has ended.
 const ORPHANED: i32 = 3;
 
 /// Ends this process when its standard input closes.
 pub fn end_with_parent() {
     std::thread::spawn(|| {
-        // An error says the same as an end: nobody is there any more.
+        // A read error, like the end of input, means that the parent has ended.
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         std::process::exit(ORPHANED);
     });
